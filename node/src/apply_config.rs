@@ -30,6 +30,8 @@ impl<E: Env> Shared<E> {
             Reserve::new(config.get("priority-subnets"), reserved).expect("checked when it was set");
         let spared = config.get("maxmemory-except").split_whitespace().map(crate::config::bytes::to_bytes);
         self.engine.keyspace.spare_from_eviction(spared.collect());
+        let buffer_bytes = config.get("change-buffer").parse().expect("checked when it was set");
+        self.changes.feeds.define(crate::config::changes::definitions(config), buffer_bytes);
     }
 
     /// Puts a changed configuration in force.

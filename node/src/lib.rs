@@ -6,6 +6,7 @@
 pub mod acl;
 pub mod apply_config;
 mod backup;
+mod changes;
 pub mod client;
 pub mod cluster;
 pub mod cold;

@@ -59,6 +59,7 @@ pub fn check(env: crate::Real, mut config: Config) -> Result<Vec<String>, String
     }
     let settings = NodeSettings::from(&config);
     crate::cold::check(&config, &settings)?;
+    check_feeds(&config, &settings)?;
     crate::listen::check_ports(&config, if settings.is_cluster { settings.cluster_port } else { 0 })?;
     if settings.is_cluster {
         settings.check_durability()?;
@@ -73,6 +74,11 @@ pub fn check(env: crate::Real, mut config: Config) -> Result<Vec<String>, String
     crate::acl::change::load_at_start(&shared)?;
     let warnings = crate::config::traps::warnings(&shared.config(), &shared.users.default_user());
     Ok(warnings.iter().map(ToString::to_string).chain(of_places).collect())
+}
+
+fn check_feeds(config: &Config, settings: &NodeSettings) -> Result<(), String> {
+    crate::config::changes::check_databases(config, settings.engine.databases)
+        .map_err(|why| format!("change-feeds: {why}"))
 }
 
 /// What `shoal-server --print metrics` prints.
@@ -113,6 +119,7 @@ pub async fn run_until<E: Env>(
             settings.engine.maxmemory
         );
     }
+    check_feeds(&config, &settings)?;
     let workers = worker_count(settings.workers);
     let (shared, persist_inbox, control_inbox) = build(env, config, settings, workers);
     shared.publish_limits(&shared.config(), &shared.settings());
@@ -152,6 +159,7 @@ pub async fn run_until<E: Env>(
     shared.cold.stop();
     shared.upstream.stop();
     shared.mirror.stop();
+    shared.changes.stop();
     shared.regions.is_stopped.store(true, Ordering::Relaxed);
     result
 }
@@ -228,6 +236,7 @@ async fn serve<E: Env>(
         shared.state.is_loading.store(false, Ordering::Release);
     }
     tokio::task::spawn_local(crate::backup::run(shared.clone()));
+    tokio::task::spawn_local(crate::changes::run(shared.clone()));
     tokio::task::spawn_local(crate::mirror::run(shared.clone()));
     tokio::task::spawn_local(crate::regions::run(shared.clone()));
     shared.env.has_started();
@@ -301,9 +310,9 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     let (control, control_inbox) = ControlHandle::new(settings.is_cluster);
     let state = State::default();
     state.is_expiring.store(true, Ordering::Relaxed);
-    // For each worker: its own, its long commands', those of a primary's long commands, and its scripts'. Then the Lua debugger's,
-    // and those of what is carried out again: a primary's stream and the append-only file.
-    let stats = (0..4 * workers + 2).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
+    // For each worker: its own, its long commands', those of a primary's long commands, and its scripts'. Then those of change feeds,
+    // the Lua debugger's, and those of what is carried out again: a primary's stream and the append-only file.
+    let stats = (0..4 * workers + 3).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
     let clock = env.clone();
     let import_folder = crate::config::graph::import_folder(&config).map(|folder| env.disk_of(folder));
     let graphs = Graphs::new(move || clock.now().mono, env.lacks_rule("Q2"));
@@ -312,6 +321,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     let clock = env.clone();
     let (script_clock, started) = (env.clone(), env.now());
     let backup = Arc::new(crate::backup::state::BackupState::new(feed.clone()));
+    let changes = crate::changes::state::ChangesState::new(|rule| env.lacks_rule(rule));
     let shared = Shared {
         engine: Engine {
             keyspace,
@@ -320,6 +330,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
                 feed: WithRegions(Writes { stream: feed.clone(), listener: mirror.clone() }, regions.clone()),
                 stream: feed.clone(),
                 backup: backup.clone(),
+                feeds: changes.feeds.clone(),
             }),
             mirror: mirror.clone(),
             scripts: engine::script::Scripts::with_clock(move || script_clock.now().mono.since(started.mono))
@@ -367,6 +378,7 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
         migrate_links: Default::default(),
         search_links: Default::default(),
         backup,
+        changes,
         graphs,
         graph_threads,
         pool: Pool::new(2 * workers),

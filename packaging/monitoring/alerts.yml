@@ -285,6 +285,26 @@ groups:
           summary: "The backup of {{ $labels.instance }} of {{ $labels.shoal_cluster }} has a new gap"
           description: "shoal-cli backup list shows which moments can be restored. If the store was away, a larger backup-buffer bridges more."
 
+      # ------------------------------------------------------------ Change feeds
+      # The limit is that of CLUSTER EXPLAIN. A failover of the stream's shard is over before the alert fires.
+      - alert: ShoalChangeFeedBehind
+        expr: shoal_change_feed_lag_milliseconds{job="shoal"} / 1000 > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The change feed {{ $labels.stream }} is {{ $value | humanizeDuration }} behind at {{ $labels.instance }} of {{ $labels.shoal_cluster }}"
+          description: "state and last_error in INFO changes say whether its stream can be written. If it can, check the replicas, or give the feed more parts. Entries are dropped when change-buffer is full."
+
+      - alert: ShoalChangeFeedLoss
+        expr: >
+          increase(shoal_change_feed_lost_total{job="shoal"}[30m]) > 0
+            or increase(shoal_change_feed_gaps_total{job="shoal"}[30m]) > 0
+            or increase(shoal_change_feed_trimmed_total{job="shoal"}[30m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The change feed {{ $labels.stream }} has lost entries at {{ $labels.instance }} of {{ $labels.shoal_cluster }}"
+          description: "Consumers that keep a copy must read the keys again. See INFO changes. For lost, raise change-buffer. For gaps after a failover, use durability in-sync. For trimmed, add consumers, or raise maxlen or maxmemory."
+
       # ------------------------------------------------------------ Certificates
       # cert-manager and certbot renew a certificate of 90 days when 30 are left. Lower the times for one that is short-lived.
       - alert: ShoalCertificateExpiresSoon

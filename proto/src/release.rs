@@ -11,7 +11,7 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::FINE_TIMES;
+    pub const CURRENT: FeatureLevel = FeatureLevel::CHANGE_FEEDS;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
@@ -29,6 +29,9 @@ impl FeatureLevel {
     /// Shards agree on the stamps of a continuous backup.
     #[doc(hidden)]
     pub const BACKUP: FeatureLevel = FeatureLevel::FINE_TIMES;
+    /// Slots carry the outboxes of change feeds, and primaries take their entries.
+    #[doc(hidden)]
+    pub const CHANGE_FEEDS: FeatureLevel = FeatureLevel(NonZeroU16::new(7).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

@@ -128,6 +128,11 @@ impl Acks {
             .max()
             .unwrap_or(0)
     }
+    /// Whether the online replicas that were heard of within `lag_max` have the stream up to an offset.
+    #[doc(hidden)]
+    pub fn is_at_good_replicas(&self, offset: Offset, now: Mono, lag_max: Duration) -> bool {
+        self.replicas.values().all(|a| a.offset >= offset || !a.is_online || now.since(a.at) > lag_max)
+    }
     /// Online replicas that were heard of within `lag_max`.
     pub fn good(&self, now: Mono, lag_max: Duration) -> usize {
         self.replicas.values().filter(|a| a.is_online && now.since(a.at) <= lag_max).count()

@@ -16,11 +16,15 @@ pub struct Seeds {
     pub has_everything: Option<bool>,
     /// The city has several regions.
     pub has_regions: bool,
+    /// The city has a change feed.
+    pub has_feed: bool,
 }
 
 /// Rules that can be taken out of whole nodes.
-const MUTATIONS: [&str; 17] =
-    ["B1", "B2", "B3", "B4", "B5", "B6", "B7", "B8", "F2", "F3", "F4", "F10", "F12", "M3", "Q1", "Q2", "R6"];
+const MUTATIONS: [&str; 23] = [
+    "B1", "B2", "B3", "B4", "B5", "B6", "B7", "B8", "C1", "C2", "C3", "C4", "C5", "C6", "F2", "F3", "F4",
+    "F10", "F12", "M3", "Q1", "Q2", "R6",
+];
 
 impl Seeds {
     /// Reads the command line of `binary`, and begins to log if that is asked for. Ends the process if the line is wrong.
@@ -33,6 +37,7 @@ impl Seeds {
             mutation: None,
             has_everything: None,
             has_regions: false,
+            has_feed: false,
         };
         let mut words = std::env::args().skip(1);
         while let Some(word) = words.next() {
@@ -48,6 +53,7 @@ impl Seeds {
                 },
                 (None, "--trace") => seeds.is_trace = true,
                 (None, "--tell") => seeds.is_told = true,
+                (None, "--feed") => seeds.has_feed = true,
                 (None, "--regions") => seeds.has_regions = true,
                 (None, "--everything") => seeds.has_everything = Some(true),
                 (None, "--plain") => seeds.has_everything = Some(false),
@@ -71,7 +77,7 @@ impl Seeds {
 
 fn refuse(binary: &str) -> ! {
     eprintln!(
-        "usage: {binary} [--seeds N] [--seed S] [--everything | --plain] [--regions] [--mutation RULE] [--trace] [--tell]"
+        "usage: {binary} [--seeds N] [--seed S] [--everything | --plain] [--regions | --feed] [--mutation RULE] [--trace] [--tell]"
     );
     std::process::exit(2);
 }

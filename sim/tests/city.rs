@@ -1,6 +1,6 @@
 //! The city's own checks: a seed decides a run, and runs of some seeds keep every promise.
 
-use sim::city::{Coverage, Durability, Fault, Operation, Plan, run, run_with_backup};
+use sim::city::{Coverage, Durability, Fault, Feed, Operation, Plan, run, run_with_backup};
 use std::process::Command;
 use workload::rounds::Story;
 
@@ -265,4 +265,30 @@ fn each_rule_of_the_backup_is_missed() {
         plan.inspect(|plan| assert_eq!(run_with_backup(plan, false).0.failures, [""; 0], "{rule}")).is_none()
     };
     assert_eq!(Vec::from_iter(rules.into_iter().filter(is_unnoticed).map(|(rule, ..)| rule)), [""; 0]);
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
+fn each_missing_rule_of_change_feeds_is_noticed() {
+    for rule in ["C1", "C2", "C3", "C4", "C5", "C6"] {
+        let coverage = assert_noticed(rule, "feed:", |seed| {
+            let plan = Plan::plain(seed).with_feed();
+            let fault = |turn: usize| match turn % 2 {
+                0 => Fault::CrashPrimary { shard: turn / 2 % plan.shards, down_ms: 2500 },
+                _ => Fault::CutPrimary { shard: turn / 2 % plan.shards, for_ms: 2500 },
+            };
+            let faults = (0..6).map(|turn| (1600, fault(turn))).collect();
+            let feed = Some(Feed { has_small_buffer: rule == "C6" });
+            Plan {
+                durability: Durability::InSync,
+                flash: None,
+                clients: 0,
+                busy_ms_max: 20,
+                faults,
+                feed,
+                ..plan
+            }
+        });
+        assert_ne!(coverage.feed_entries, 0, "{rule}");
+    }
 }

@@ -197,6 +197,7 @@ SAMPLES = {name.strip(): words for names, words in _SAMPLES.items() for name in 
 # Patterns of commands that are never sent, and options that no call gets accepted with.
 EXCUSED = {
     "migrate": "connects to another server",
+    "changes|*": "internal; tests/fuzz sends it batches",
     "region|*": "links to other servers",
     "cluster|*": "needs other servers",
     "debug|*": "is turned off by default",

@@ -69,6 +69,19 @@ def certificate(whose: str, left_s: Value) -> Series:
     return Series(f"shoal_tls_{whose.lower()}_cert_expires_in_seconds", 30 * DAY_S, left_s)
 
 
+def of_feed(metric: str, well: Value, ill: Value) -> Series:
+    labels = ",".join(f'{name}="{value}"' for name, value in FEED.items())
+    return Series(f"shoal_change_feed_{metric}{{{labels}}}", well, ill)
+
+
+def feed_loss(*growing: str) -> Case:
+    """The other counters keep a loss of long ago."""
+    series = [of_feed(f"{name}_total", 1, (lambda minute: minute) if name in growing else 1) for name in FEED_LOSSES]
+    return Case("ShoalChangeFeedLoss", series, "The change feed users has lost entries at NODE of NAME", labels=FEED)
+
+
+FEED = {"stream": "users", "db": "0", "parts": "1"}
+FEED_LOSSES = ("lost", "gaps", "trimmed")
 ONE_POD_IS_GONE = Series("up", 1, None, (1,))
 ZONE_LOSS = "The loss of one zone or machine would stop NAME, or some of its shards"
 REPLICA = {"slave_ip": "10.0.0.2", "slave_port": "6379", "slave_state": "online"}
@@ -86,6 +99,16 @@ NODE_CASES = [
         [Series("shoal_backup_gaps_total", 1, lambda minute: minute)],
         "The backup of NODE of NAME has a new gap",
     ),
+    Case(
+        "ShoalChangeFeedBehind",
+        [of_feed("lag_milliseconds", 20, 90_000)],
+        "The change feed users is 1m 30s behind at NODE of NAME",
+        labels=FEED,
+    ),
+    # A failover each hour.
+    Case("ShoalChangeFeedBehind", [of_feed("lag_milliseconds", 20, lambda minute: 20 if minute % 60 else 20_000)], None),
+    *map(feed_loss, FEED_LOSSES),
+    feed_loss(*FEED_LOSSES),
     of_cluster("ShoalAllNodesDown", [Series("up", 1, None, NODES)], "No node of NAME answers"),
     of_cluster("ShoalAllNodesDown", [Series("up", 1, 0, NODES)], "No node of NAME answers"),
     of_cluster("ShoalAllNodesDown", [ONE_POD_IS_GONE], None),

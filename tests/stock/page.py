@@ -1,4 +1,4 @@
-"""Debian's Chromium shows the page of a server, of a cluster that loses shards, and of two regions.
+"""Debian's Chromium shows the page of a server, of a cluster that loses shards, of two regions, and of change feeds.
 
 usage: page.py [--pictures FOLDER] [NAME ...]          Needs chromium. Without it the check is skipped.
 
@@ -23,6 +23,7 @@ from harness import PATIENCE_S, SERVER, Client, Cluster, Server, check, free_por
 # A browser that took these names for HTML would make an image of them.
 KEY = "<img src=x onerror=document.title='run'>"
 CLIENT = "<img/src=x>" + "a-long-name" * 12
+STREAM = "<img/src=x>" + "a_long_stream" * 6
 DOMAIN = ".shoal-headless.shop.svc.cluster.local"
 WIDTHS = {"wide": 1600, "middle": 1100, "narrow": 390}
 ROOM_MB = 100
@@ -299,7 +300,66 @@ def two_regions(browser):
         browser.inspect("regions")
 
 
-CHECKS = {one.__name__: one for one in (one_server, lost_shards, two_regions)}
+def shows_feeds(browser, columns, *rows):
+    """Waits until these columns have these first lines."""
+
+    def found():
+        return [[row[name].split("\n")[0] for name in columns] for row in browser.rows("#feeds")]
+
+    wait(f"the feeds {rows}", lambda: found() == list(rows))
+
+
+def feeds_of_a_server(browser):
+    with Server(SERVER, "--change-buffer", "1mb") as server, server.connect() as client:
+        browser.open(open_http(server))
+        browser.shows("#attention", "Nothing needs attention")
+        check("Change feeds" not in browser.text("main"), "a server without feeds has their table")
+        client.call("CONFIG", "SET", "change-feeds", f"stream {STREAM} values 64kb stream {STREAM} db 1")
+        client.call("SET", "key", 1)
+        shows_feeds(browser, ["Stream", "State", "Added"], [STREAM, "ok", "1"], [STREAM, "ok", "0"])
+        browser.shows("main", "Change feeds", "database 1", "Nothing needs attention")
+
+        # A string stands where the stream belongs, and then the buffer overflows.
+        client.calls([["SET", STREAM, 1], *[["SET", "key", "v" * 50_000]] * 40])
+        browser.shows("#attention", f"'{STREAM}' cannot write its stream", "WRONGTYPE", "has lost entries")
+        browser.shows("#feeds", "failing", "WRONGTYPE")
+        browser.inspect("feeds")
+        client.calls([["DEL", STREAM], ["SET", "key", 1]])
+        shows_feeds(browser, ["State", "Waiting", "Gaps"], ["ok", "0 B", "1"], ["ok", "0 B", "0"])
+        check("WRONGTYPE" not in browser.text("#service") + browser.text("#feeds"), "an error outlasts its cause")
+
+        later = "Object.assign(stateOf(cluster.me).feeds[0], { lag_ms: 6000, loss_age_ms: 31 * 60000 })"
+        found = browser.value(f"{later}; service(); $('attention').textContent")
+        check("is 6 s behind" in found and "has lost" not in found, f"a lag is a warning, and an old loss is none: {found}")
+        older = "delete stateOf(cluster.me).feeds; service(); feeds(); $('feeds-part').hidden"
+        check(browser.value(older), "an older node has the table of feeds")
+
+
+def feeds_of_a_cluster(browser):
+    # No replica is promoted while the page is looked at.
+    with Cluster(6, timeout_ms=60_000) as cluster:
+        cluster.create(replicas=1)
+        first, second, third = cluster.primaries()
+        http, *_ = [open_http(node) for node in cluster.nodes]
+        # The slots of b, c and a belong to the first, the second and the third shard.
+        wait("the feed", lambda: first.call("CONFIG", "SET", "change-feeds", "stream b"))
+        first.call("SET", "b", "no stream")
+        second.call("SET", "c", 1)
+        third.call("SET", "a", 1)
+        browser.open(http)
+        waiting_bytes = sum(int(node.info("change_buffer_bytes")) for node in (second, third))
+        browser.shows("#feeds", "WRONGTYPE")
+        shows_feeds(browser, ["Stream", "State", "Waiting"], ["b", "failing", browser.value(f"bytes({waiting_bytes})")])
+        browser.shows("#attention", "The change feed 'b' is")
+        check("cannot write its stream" not in browser.text("#attention"), "the page repeats CLUSTER EXPLAIN")
+        first.call("DEL", "b")
+        shows_feeds(browser, ["State", "Waiting", "Added"], ["ok", "0 B", "2"])
+        third.kill()
+        browser.shows("#feeds", f"Without the numbers of 127.0.0.1:{third.port}.")
+        browser.inspect("cluster-feeds")
+
+
+CHECKS = {one.__name__: one for one in (one_server, lost_shards, two_regions, feeds_of_a_server, feeds_of_a_cluster)}
 
 
 def main():

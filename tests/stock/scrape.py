@@ -73,7 +73,8 @@ def work(port):
 
 def run(folder, processes):
     log = os.path.join(folder, "cluster.log")
-    processes.append(start([SERVER, "--local-cluster", "3+1", "--dir", folder, "--maxmemory", "100mb"], log))
+    directives = ["--maxmemory", "100mb", "--backup-to", f"file://{folder}/backup", "--change-feeds", "stream changes"]
+    processes.append(start([SERVER, "--local-cluster", "3+1", "--dir", folder, *directives], log))
 
     def announced():
         with open(log) as file:

@@ -7,7 +7,7 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 18] = [
+const CRATES: [(&str, &str); 19] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
@@ -17,6 +17,7 @@ const CRATES: [(&str, &str); 18] = [
     ("gossip", "gossip"),
     ("replication", "replication"),
     ("backup", "replication/backup"),
+    ("changes", "replication/changes"),
     ("migration", "replication/migration"),
     ("regions", "replication/regions"),
     ("node", "node"),
@@ -48,7 +49,7 @@ fn crates_import_only_what_they_may() {
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
         ("proto", &[][..]),
         ("storage", &["proto"]),
-        ("engine", &["proto", "storage", "search", "graph", "regions"]),
+        ("engine", &["proto", "storage", "search", "graph", "regions", "changes"]),
         ("graph", &["proto", "storage", "search"]),
         ("search", &["proto", "storage"]),
         ("trust", &[]),
@@ -57,6 +58,7 @@ fn crates_import_only_what_they_may() {
         ("migration", &["proto", "replication"]),
         ("regions", &["proto"]),
         ("backup", &["proto"]),
+        ("changes", &["proto"]),
         (
             "node",
             &[
@@ -69,6 +71,7 @@ fn crates_import_only_what_they_may() {
                 "migration",
                 "regions",
                 "backup",
+                "changes",
                 "trust",
             ],
         ),
@@ -91,7 +94,10 @@ fn crates_import_only_what_they_may() {
         ("mesh", &["proto", "gossip", "replication", "migration"]),
         ("workload", &["proto", "storage", "engine", "gossip"]),
         ("tests", &["proto"]),
-        ("fuzz", &["proto", "storage", "engine", "graph", "gossip", "regions", "backup", "workload"]),
+        (
+            "fuzz",
+            &["proto", "storage", "engine", "graph", "gossip", "regions", "backup", "changes", "workload"],
+        ),
     ]);
     let own: BTreeSet<&str> = CRATES.iter().map(|(name, _)| *name).collect();
     for (name, folder) in CRATES {
@@ -169,6 +175,7 @@ fn the_cores_read_no_clock_and_start_no_thread() {
         "replication/migration/src",
         "replication/regions/src",
         "replication/backup/src",
+        "replication/changes/src",
     ] {
         sources(&root().join(folder), &mut |path, text| {
             for word in banned {
@@ -184,7 +191,7 @@ fn every_cited_rule_is_in_the_manual() {
     let manual = std::fs::read_to_string(root().join("docs/protocol.md")).expect("the protocol");
     let is_rule = |word: &&str| {
         word.len() <= 3
-            && word.starts_with(['A', 'B', 'W', 'D', 'S', 'T'])
+            && word.starts_with(['A', 'B', 'C', 'W', 'D', 'S', 'T'])
             && word[1..].parse::<u8>().is_ok_and(|number| number > 0)
     };
     let mut cited = BTreeSet::new();

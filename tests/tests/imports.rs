@@ -11,7 +11,7 @@ const FOLDERS: [&str; 21] = [
     "commands",
     "regions",
     "cluster",
-    "backup",
+    "backup changes",
     "sentinel",
     "upstream",
     "mirror",
@@ -45,7 +45,7 @@ const ENGINE: [&str; 5] = [
     "testing keys::all_cold keys::touched",
     "commands",
     "regions",
-    "execute keys script spec acl",
+    "execute keys script spec acl feeds slot_state",
     "settings text keys::budget keys::size_limit stats histogram error reusable",
 ];
 
@@ -55,7 +55,7 @@ const ENGINE_UPWARDS: [(&str, &str); 14] = [
     ("execute", "regions"),
     ("execute::admission", "regions"),
     ("keys", "regions"),
-    ("keys::slot_delete", "regions"),
+    ("slot_state", "regions"),
     ("script::calls", "regions"),
     // Public types name these.
     ("execute::exec_context", "regions"),

@@ -4,6 +4,7 @@
 
 #[path = "../src/certificates.rs"]
 mod certificates;
+mod change_feeds;
 
 mod acl_databases;
 mod across_shards;

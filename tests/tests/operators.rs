@@ -128,7 +128,7 @@ impl Cluster {
 
     /// Waits until each node of this release knows which others have a feature level: on the bus, and on its link of replication.
     fn wait_for_levels(&self, primary: usize, is_new: impl Fn(usize) -> bool) {
-        let level = |i: usize| if is_new(i) { "6" } else { "0" };
+        let level = |i: usize| if is_new(i) { "7" } else { "0" };
         for (i, node) in self.nodes.iter().enumerate().filter(|(i, _)| is_new(*i)) {
             for (other, Node { id, .. }) in self.nodes.iter().enumerate() {
                 let what = format!("node {i} to see level {} at node {other}", level(other));

@@ -66,8 +66,9 @@ impl Process {
         fs::File::open(&file).map_err(fail)?;
         let folder = std::env::temp_dir().join(format!("shoal-restore-{}-{port}", std::process::id()));
         fs::DirBuilder::new().mode(0o700).create(&folder).map_err(fail)?;
+        // It takes no writes, or it would add the waiting entries of change feeds to streams of its own.
         let settings = format!(
-            "bind 127.0.0.1\nport {port}\nrequirepass {password}\nsave \"\"\nappendonly no\ndbfilename dump.rdb\n"
+            "bind 127.0.0.1\nport {port}\nrequirepass {password}\nsave \"\"\nappendonly no\ndbfilename dump.rdb\nmin-replicas-to-write 1\n"
         );
         fs::write(folder.join("shoal.conf"), settings).map_err(fail)?;
         std::os::unix::fs::symlink(file, folder.join("dump.rdb")).map_err(fail)?;

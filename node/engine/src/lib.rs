@@ -14,12 +14,16 @@ pub mod acl;
 pub mod commands;
 pub mod error;
 pub mod execute;
+#[doc(hidden)]
+pub mod feeds;
 pub mod histogram;
 pub mod keys;
 pub mod regions;
 mod reusable;
 pub mod script;
 pub mod settings;
+#[doc(hidden)]
+pub mod slot_state;
 pub mod spec;
 pub mod stats;
 pub mod testing;

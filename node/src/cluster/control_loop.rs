@@ -412,6 +412,7 @@ impl<E: Env> Driver<E> {
                 Effect::Send { to, packet } if to == Peer::Node(self.core.id()) => own.push_back(packet),
                 Effect::Send { to, packet } => self.send(to, &packet),
                 Effect::Adopted(topology) => {
+                    self.shared.changes.take_version(&topology);
                     self.note_removed(&topology);
                     self.log_change(&topology);
                     self.log_promotion(&topology);

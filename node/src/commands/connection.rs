@@ -34,7 +34,7 @@ fn ping<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if cx.args.len() > 2 {
         return Err(Error::Arity("ping".into()));
     }
-    if let Some(outcome) = super::region::take_moved_piece(cx) {
+    if let Some(outcome) = crate::cluster::migration::import::take_piece(cx) {
         return outcome;
     }
     let message = cx.args.get(1).copied();

@@ -3,6 +3,7 @@
 pub use crate::config::REDIS_VERSION;
 pub use crate::memory::process::resident_bytes;
 
+use crate::changes::report::Report;
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::memory::process::Process;
@@ -33,7 +34,7 @@ struct Info<'a, E: Env> {
 
 type Section<E> = fn(&mut Info<'_, E>);
 
-fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 21] {
+fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 22] {
     // Name, shown by default, function.
     [
         ("server", true, server),
@@ -45,6 +46,7 @@ fn sections<E: Env>() -> [(&'static str, bool, Section<E>); 21] {
         ("stats", true, stats),
         ("replication", true, replication),
         ("backup", true, backup),
+        ("changes", true, changes),
         ("mirror", true, mirror),
         ("regions", true, regions),
         ("graph", true, graph),
@@ -646,6 +648,26 @@ pub(super) fn resource_usage(who: libc::c_int) -> libc::rusage {
     unsafe {
         libc::getrusage(who, usage.as_mut_ptr());
         usage.assume_init()
+    }
+}
+
+fn changes<E: Env>(i: &mut Info<'_, E>) {
+    let catalogue = i.shared.changes.feeds.catalogue();
+    i.line("change_feeds", catalogue.definitions.len());
+    if catalogue.feeds.is_empty() {
+        return;
+    }
+    i.line("change_buffer_bytes", catalogue.waiting_bytes());
+    for (number, report) in crate::changes::report::all(i.shared).iter().enumerate() {
+        let Report { db, parts, state, waiting_bytes, lag_ms, .. } = report;
+        let counters = String::from_iter(report.counters.map(|(name, count)| format!("{name}={count},")));
+        // Clients split the line at commas and equals signs.
+        let stream = report.stream.replace('%', "%25").replace(',', "%2C").replace('=', "%3D");
+        let error = report.last_error.replace([',', '='], " ");
+        i.named_line(
+            &format!("change_feed{number}"),
+            format!("stream={stream},db={db},parts={parts},state={state},waiting_bytes={waiting_bytes},lag_ms={lag_ms},{counters}last_error={error}"),
+        );
     }
 }
 

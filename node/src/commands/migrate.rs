@@ -297,7 +297,13 @@ fn delete<E: Env>(shared: &Shared<E>, db: u16, keys: &[Vec<u8>]) {
     let inside = gate.enter_wait();
     let (engine, mut taken) = (&shared.engine, Vec::new());
     for (slot, keys) in by_slot {
-        taken.extend(slot_delete::take(engine, &mut engine.keyspace.lock_wait(slot), db, &keys));
+        taken.extend(slot_delete::take_migrated(
+            engine,
+            &mut engine.keyspace.lock_wait(slot),
+            db,
+            &keys,
+            shared.env.now().wall.0,
+        ));
     }
     drop(inside);
     let gone = forget(shared, taken);

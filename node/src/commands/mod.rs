@@ -1,6 +1,7 @@
 //! The commands that the node runs itself: connections, channels, the server, replication, the cluster.
 
 pub mod acl;
+mod changes;
 pub mod client;
 pub mod cluster;
 pub mod command;
@@ -60,6 +61,7 @@ pub fn declared() -> impl Iterator<Item = &'static Command> {
         observe::COMMANDS,
         mirror::COMMANDS,
         region::COMMANDS,
+        changes::COMMANDS,
         lolwut::COMMANDS,
         module::COMMANDS,
         command::COMMANDS,
@@ -106,6 +108,7 @@ fn functions<E: Env>() -> impl Iterator<Item = (&'static str, HostFn<E>)> {
         observe::functions::<E>(),
         mirror::functions::<E>(),
         region::functions::<E>(),
+        changes::functions::<E>(),
         lolwut::functions::<E>(),
         module::functions::<E>(),
         memory::functions::<E>(),

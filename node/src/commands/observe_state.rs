@@ -22,6 +22,7 @@ pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
         f.int_or_null("disk_bytes", space.map(|(_, size)| size as i64));
         files(shared, f);
         backup(shared, f);
+        feeds(shared, f);
         region(shared, f.field("region"));
     });
 }
@@ -93,6 +94,22 @@ fn backup<E: Env>(shared: &Shared<E>, f: &mut Fields) {
     f.text("backup", report.state());
     f.int_or_null("backup_age_ms", report.restorable.map(|_| report.lag_ms(shared.env.now().wall) as i64));
     f.text("backup_error", &report.last_error);
+}
+
+/// As in INFO changes.
+fn feeds<E: Env>(shared: &Shared<E>, f: &mut Fields) {
+    f.list("feeds", &crate::changes::report::all(shared), |out, feed| {
+        out.fields(|f| {
+            f.text("stream", &feed.stream);
+            f.int("db", feed.db.into());
+            f.text("state", feed.state);
+            f.int("waiting_bytes", feed.waiting_bytes as i64);
+            f.int("lag_ms", feed.lag_ms as i64);
+            feed.counters.iter().for_each(|(name, count)| f.int(name, *count as i64));
+            f.int_or_null("loss_age_ms", feed.loss_age_ms);
+            f.text("last_error", &feed.last_error);
+        });
+    });
 }
 
 /// Null for a node that belongs to no region.

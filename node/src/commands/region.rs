@@ -13,7 +13,7 @@ use crate::shared::Shared;
 use crate::worker::host::{Functions, HostCx};
 use engine::execute::session::Face;
 use engine::regions::definitions::DEFINE;
-use engine::regions::{APPLY, LOAD, NO_REGION, piece};
+use engine::regions::{APPLY, LOAD, NO_REGION};
 use engine::spec::{Arg, Command, Group, Handler, flag};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
@@ -240,15 +240,6 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("region|compress", compress::<E>),
         ("region|help", |cx| cx.help()),
     ]
-}
-
-/// A PING that brings a piece of a slot's ledger with the slot. `None`: it is any other PING.
-pub(super) fn take_moved_piece<E: Env>(cx: &mut HostCx<E>) -> Option<Outcome> {
-    let piece = piece::of_command(cx.args)
-        .filter(|piece| cx.session.importing.is_some() && piece::slot_of(piece).is_some())?;
-    let taken = engine::execute::admission::check_import(cx.session);
-    let taken = taken.and_then(|()| cx.shared().regions.data.take_piece(piece, true));
-    Some(taken.and_then(|()| cx.ok()).map(|_| HostOutcome::Replayed))
 }
 
 /// `Err`: the node belongs to a region.

@@ -311,6 +311,7 @@ fn checked<E: Env>(cx: &HostCx<E>, config: &Config) -> Result<(Pairs, Config), E
         next.reset_and_set(&name, &words).map_err(|text| Error::Text(text.into()))?;
         pairs.push((directive.name, words));
     }
+    pairs.iter().try_for_each(|(name, _)| super::changes::admit(cx, name, &next))?;
     Ok((pairs, next))
 }
 

@@ -1664,6 +1664,20 @@ pub static DIRECTIVES: &[Directive] = &[
         "Unacknowledged bytes that a link to another region may have in flight.",
     ),
     d(
+        "change-buffer",
+        Memory(1 << 10, u64::MAX),
+        "67108864",
+        Any,
+        "Memory for entries of change feeds that have not reached their streams. Beyond it a feed has a gap.",
+    ),
+    cluster_wide(d(
+        "change-feeds",
+        Words,
+        "",
+        Any,
+        "Change feeds (CDC): key events with values in a stream. Each is 'stream KEY', with the options match, db, events, values, maxlen and parts.",
+    )),
+    d(
         "maxmemory-except",
         Words,
         "",

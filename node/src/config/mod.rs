@@ -4,6 +4,7 @@
 
 pub(crate) mod backup;
 pub mod bytes;
+pub(crate) mod changes;
 mod directives;
 mod file;
 pub(crate) mod graph;
@@ -241,9 +242,13 @@ impl Config {
         let old = self.get(directive.name);
         let exact = directive.kind.canonical(words, old);
         let is_exact = exact.is_ok();
-        let text = exact.or_else(|why| ranges::nearest(directive, words).ok_or(SetError::Invalid(why)))?;
+        let mut text =
+            exact.or_else(|why| ranges::nearest(directive, words).ok_or(SetError::Invalid(why)))?;
         if directive.name == "priority-subnets" {
             crate::client::reserve::Reserve::new(&text, 0).map_err(|why| SetError::Invalid(why.into()))?;
+        }
+        if directive.name == changes::DIRECTIVE {
+            text = changes::checked(old, text, at_start).map_err(SetError::Invalid)?;
         }
         backup::check(directive.name, &text).map_err(SetError::Invalid)?;
         if directive.change == Change::Repeatable && !at_start && text != old {

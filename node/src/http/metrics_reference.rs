@@ -21,6 +21,7 @@ const OTHER_LINES: &str = "\
 # Errorstats\nerrorstat_ERR:
 # Keyspace\ndb0:keys=0
 # Cold\ncold_state:
+# Changes\nchange_feed0:stream=
 # Regions\nregion_state:\nregion0:
 ";
 

@@ -27,7 +27,7 @@ pub struct Overhead {
     pub indexes: u64,
     /// Keys in the table of CLIENT TRACKING.
     pub tracking: u64,
-    /// What is kept for other regions.
+    /// What is kept for other regions and for change feeds.
     pub ledgers: u64,
     /// Long queries of graphs, the old versions that they still read, and cached plans.
     pub graph_queries: u64,
@@ -48,7 +48,8 @@ impl Overhead {
             functions: shared.engine.scripts.libraries.set().bytes() as u64,
             indexes: shared.engine.search.bytes() as u64,
             tracking: shared.tracking.bytes() as u64,
-            ledgers: shared.regions.ledger_bytes.load(Ordering::Relaxed),
+            ledgers: shared.regions.ledger_bytes.load(Ordering::Relaxed)
+                + shared.changes.feeds.catalogue().memory_bytes() as u64,
             graph_queries: shared.graphs.count_bytes(),
         }
     }

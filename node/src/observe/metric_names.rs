@@ -200,6 +200,10 @@ pub(crate) const OWN: &[(&str, &str, Kind, &str)] = &[
         "1 if the continuous backup works."),
     ("backup_sent_bytes", "shoal_backup_sent_bytes_total", C,
         "Bytes that this process has sent to the backup."),
+    ("change_buffer_bytes", "shoal_change_buffer_bytes", G,
+        "Entries of change feeds that wait for their streams. change-buffer is the limit."),
+    ("change_feeds", "shoal_change_feeds", G,
+        "Change feeds that are defined."),
     ("cluster_bus_open", "shoal_cluster_bus_open", G,
         "1 if clients need a password, but the cluster bus needs neither a secret nor a certificate."),
     ("cluster_can_fail_over", "shoal_cluster_can_fail_over", G,
@@ -360,4 +364,21 @@ pub(crate) const OWN: &[(&str, &str, Kind, &str)] = &[
         "Shards with replicas whose copies are all in one zone."),
     ("cluster_shares_users_and_functions", "cluster_shares_users_and_functions", G,
         "1 if the nodes share users and functions, 0 if not. It is missing while that is pending, or this node is behind."),
+];
+
+/// The same for the parts of a feed's line in INFO changes.
+#[rustfmt::skip]
+pub(super) const OF_FEED: &[(&str, &str, Kind, &str)] = &[
+    ("waiting_bytes", "shoal_change_feed_waiting_bytes", G,
+        "Entries of the feed that wait for their stream."),
+    ("lag_ms", "shoal_change_feed_lag_milliseconds", G,
+        "Age of the oldest entry that this primary has to send."),
+    ("added", "shoal_change_feed_added_total", C,
+        "Entries that this node has added to the feed's streams."),
+    ("lost", "shoal_change_feed_lost_total", C,
+        "Entries that this node has dropped because change-buffer was full."),
+    ("gaps", "shoal_change_feed_gaps_total", C,
+        "Gaps that this node has added to the feed's streams."),
+    ("trimmed", "shoal_change_feed_trimmed_total", C,
+        "Entries that this node has trimmed before some consumer group had read them."),
 ];

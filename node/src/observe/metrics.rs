@@ -4,7 +4,7 @@
 //!
 //! Invariant: each number stands in a text that a command answers as well. Nothing is counted twice.
 
-use super::metric_names::{OF_REDIS, OWN};
+use super::metric_names::{OF_FEED, OF_REDIS, OWN};
 use Kind::{Counter as C, Gauge as G};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -154,6 +154,7 @@ impl Metrics {
                     self.add("shoal_region_state", G, from, &[("state", value)], 1)
                 }
                 "Regions" if !name.starts_with("region_") => self.add_region(value),
+                "Changes" if value.starts_with("stream=") => self.add_feed(value),
                 "Replication" if self.add_link(name, value, [get("master_host"), get("master_port")]) => {}
                 _ => self.add_field(name, value),
             }
@@ -254,6 +255,14 @@ impl Metrics {
         self.add("connected_slave_offset_bytes", G, "INFO replication", &labels, part(value, "offset"));
         self.add("connected_slave_lag_seconds", G, "INFO replication", &labels, part(value, "lag"));
         true
+    }
+
+    /// A line of INFO changes.
+    fn add_feed(&mut self, value: &str) {
+        let labels = ["stream", "db", "parts"].map(|name| (name, part(value, name)));
+        for (field, name, kind, meaning) in OF_FEED {
+            self.add(name, *kind, &format!("{field}: {meaning}"), &labels, part(value, field));
+        }
     }
 
     /// `value`: `name=us,state=online,lag_ms=84` and more, of another region.

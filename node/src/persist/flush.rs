@@ -16,6 +16,7 @@ use super::task::Persist;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::Regions;
+use engine::slot_state::SlotState;
 use proto::Mono;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -103,12 +104,6 @@ impl<E: Env> Shared<E> {
     pub(crate) fn drop_copy(&self) -> Option<Emptied> {
         let closed = self.close_gate();
         crate::replica::lead_closed(self);
-        if self.regions.data.has_ledgers() {
-            self.dispose(vec![Box::new(engine::regions::piece::drop_ledgers(
-                &self.engine,
-                &self.regions.data,
-            ))]);
-        }
         engine::keys::slot_delete::append_flush(&self.engine);
         let before = self.replace_all(None, &closed);
         let emptied = emptied(self, &closed);
@@ -134,16 +129,17 @@ impl<E: Env> Shared<E> {
         self.engine.search.on_emptied(self.settings().is_cluster);
         crate::shared::invalidate::invalidate_all(self);
         let tables = before.into_iter().map(|table| Box::new(table) as Box<dyn std::any::Any + Send>);
-        tables.chain(self.replace_regions(None)).collect()
+        tables.chain(self.replace_slot_state(SlotState::default())).collect()
     }
-    /// Puts the ledgers that came with other data in the place of all, or none. A single server's registry is part of its data too.
+    /// Puts the state of slots that came with other data in the place of all, or none. A single server's registry is part of its data too.
     /// Under the exclusive global lock. Returns what was there, if anything.
-    pub(crate) fn replace_regions(&self, next: Option<&Regions>) -> Option<Box<dyn std::any::Any + Send>> {
+    pub(crate) fn replace_slot_state(&self, next: SlotState<'_>) -> Option<Box<dyn std::any::Any + Send>> {
         if !self.settings().is_cluster {
-            self.regions.data.set_registry(next.and_then(Regions::registry).map(Arc::unwrap_or_clone));
+            self.regions
+                .data
+                .set_registry(next.regions.and_then(Regions::registry).map(Arc::unwrap_or_clone));
         }
-        let before = self.regions.data.replace_ledgers(next);
-        (!before.is_empty()).then(|| Box::new(before) as _)
+        self.engine.feed.slot_state().replace(next)
     }
 }
 

@@ -11,7 +11,9 @@ use crate::cold::loading::RoomMaker;
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::execute::decision;
-use engine::regions::{Regions, piece};
+use engine::feeds::Feeds;
+use engine::regions::Regions;
+use engine::slot_state::{SlotState, piece};
 use proto::{Epoch, Offset, ReplId, Slot};
 use std::fmt;
 use std::io::Read;
@@ -54,7 +56,7 @@ pub enum LoadError {
     Library(String),
     /// `cold-dir` lacks values that a thin base names.
     Thin(String),
-    /// A part of what the file holds for regions cannot be read.
+    /// A part of what the file holds for regions or change feeds cannot be read.
     Regions(String),
     /// The node ends.
     Ended,
@@ -157,6 +159,10 @@ impl<E: Env> RdbLoader<E> {
     pub fn into_beside(self) -> Option<Beside> {
         self.keys.into.beside
     }
+    /// The outboxes and positions that belong to [`RdbLoader::into_beside`].
+    pub(crate) fn feeds_beside(&self) -> Arc<Feeds> {
+        self.keys.into.feeds_beside.clone()
+    }
     /// Takes the next bytes. Returns whether the file's end mark was among them.
     pub fn push(&mut self, bytes: &[u8]) -> Result<bool, LoadError> {
         self.decoder.push(bytes);
@@ -211,6 +217,8 @@ struct KeyLoader<E: Env> {
 /// Where events go, and what they have brought.
 struct Into {
     beside: Option<Beside>,
+    /// The outboxes and positions that belong to `beside`.
+    feeds_beside: Arc<Feeds>,
     /// The file has had indexes in Shoal's form. Those in the form of RediSearch are the same.
     has_own_indexes: bool,
     rule: LoadRule,
@@ -246,6 +254,7 @@ impl<E: Env> KeyLoader<E> {
             gate,
             into: Into {
                 beside: None,
+                feeds_beside: Arc::default(),
                 has_own_indexes: false,
                 rule,
                 now_ms,
@@ -350,9 +359,14 @@ impl Into {
                 self.has_own_indexes = true;
                 self.take_index(shared, value);
             }
-            Event::Aux(name, value) if name == piece::AUX => {
-                let regions = self.beside.as_ref().map_or(&*shared.regions.data, |beside| &beside.regions);
-                let taken = regions.take_piece(&value, shared.settings().is_cluster);
+            Event::Aux(name, value) if piece::is_aux(&name) => {
+                let state = match &self.beside {
+                    Some(beside) => {
+                        SlotState { regions: Some(&beside.regions), feeds: Some(&self.feeds_beside) }
+                    }
+                    None => shared.engine.feed.slot_state(),
+                };
+                let taken = state.take_piece(&value, shared.settings().is_cluster);
                 taken.map_err(|error| LoadError::Regions(error.to_string()))?;
             }
             Event::Aux(name, record) if name == decision::AUX && shared.settings().is_cluster => {
@@ -649,7 +663,7 @@ pub(super) fn clear<E: Env>(shared: &Shared<E>) {
     shared.backup.forget_stream();
     shared.engine.scripts.libraries.flush();
     shared.engine.search.on_emptied(shared.settings().is_cluster);
-    drop(shared.replace_regions(None));
+    drop(shared.replace_slot_state(SlotState::default()));
     let keyspace = &shared.engine.keyspace;
     for slot in Slot::all() {
         let mut guard = keyspace.lock_wait(slot);

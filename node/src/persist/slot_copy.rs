@@ -21,7 +21,7 @@ pub trait Restorer {
     fn begin(&mut self, start: &SnapshotStart);
     /// The next key's command.
     fn restore(&mut self, db: u16, args: &[&[u8]]);
-    /// A piece of a slot's ledger, if the node is in a region. They follow the keys.
+    /// A piece of a slot's state: its ledger for regions, or what it has of change feeds. They follow the keys.
     fn ledger(&mut self, _piece: &[u8]) {}
     /// Sends what there is if it is enough, or if it `is_last` for now. An error ends the snapshot.
     fn send(&mut self, is_last: bool) -> impl Future<Output = io::Result<()>>;
@@ -61,7 +61,7 @@ impl<'a, R: Restorer> SlotCopy<'a, R> {
                     self.keys += 1;
                     continue;
                 }
-                Event::Aux(name, piece) if name == engine::regions::piece::AUX => {
+                Event::Aux(name, piece) if engine::slot_state::piece::is_aux(&name) => {
                     self.to.ledger(&piece);
                     self.to.send(false).await?;
                     continue;

@@ -14,9 +14,10 @@ use crate::env::Env;
 use crate::persist::{load, thin_base};
 use crate::shared::{Shared, throttle};
 use bytes::Bytes;
-use engine::regions::{Ledgers, piece};
+use engine::regions::piece;
 use engine::script::library::LibrarySet;
 use engine::settings::EvictionPolicy;
+use engine::slot_state::AuxFields;
 use proto::{Offset, Slot, SlotRange};
 use search::files::{GRAPH_AUX, Pieces, Saved};
 use std::future::Future;
@@ -271,46 +272,21 @@ fn begin<E: Env>(
     let start = instant(shared);
     let libraries = shared.engine.scripts.libraries.set();
     let indexes = indexes(shared, request);
-    let regions = RegionParts::of(shared, request);
-    (Active { shared: shared.clone(), snapshot, libraries, indexes, regions }, start)
+    let state = state_pieces(shared, request);
+    (Active { shared: shared.clone(), snapshot, libraries, indexes, state }, start)
 }
 
-/// What a snapshot holds for regions, and for transactions over several shards.
-#[derive(Default)]
-struct RegionParts {
-    /// The piece with the registry of a single server.
-    registry: Option<Vec<u8>>,
-    ledgers: Ledgers,
-    records: Vec<Arc<[u8]>>,
-}
-
-/// Fields of a file: name and value.
-type AuxFields = Box<dyn Iterator<Item = (&'static [u8], Vec<u8>)>>;
-
-impl RegionParts {
-    fn of<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> RegionParts {
-        let regions = &shared.regions.data;
-        let registry =
-            regions.registry().filter(|_| request.slots.is_none() && !shared.settings().is_cluster);
-        let ledgers = match &request.slots {
-            None => regions.ledgers(Slot::all()),
-            Some(ranges) => regions.ledgers(ranges.iter().flat_map(|range| range.iter())),
-        };
-        let records =
-            if request.slots.is_none() { shared.engine.keyspace.holds().records() } else { Vec::new() };
-        RegionParts {
-            registry: registry.map(|registry| piece::of_registry(Some(&registry))),
-            ledgers,
-            records,
-        }
+/// What a snapshot holds beside keys: a single server's regions, the state of its slots, and transactions over several shards.
+fn state_pieces<E: Env>(shared: &Shared<E>, request: &SnapshotRequest) -> AuxFields {
+    let state = shared.engine.feed.slot_state();
+    if let Some(ranges) = &request.slots {
+        return state.snapshot(&Vec::from_iter(ranges.iter().flat_map(|range| range.iter())));
     }
-
-    fn into_pieces(self) -> AuxFields {
-        let pieces = self.registry.into_iter().chain(piece::of_ledgers(self.ledgers, None));
-        let records =
-            self.records.into_iter().map(|record| (engine::execute::decision::AUX, record.to_vec()));
-        Box::new(pieces.map(|piece| (piece::AUX, piece)).chain(records))
-    }
+    let registry = shared.regions.data.registry().filter(|_| !shared.settings().is_cluster);
+    let registry = registry.map(|registry| (piece::AUX, piece::of_registry(Some(&registry))));
+    let records = shared.engine.keyspace.holds().records().into_iter();
+    let records = records.map(|record| (engine::execute::decision::AUX, record.to_vec()));
+    Box::new(registry.into_iter().chain(state.snapshot(&Vec::from_iter(Slot::all()))).chain(records))
 }
 
 /// A part of the slots goes to a node that has indexes of its own.
@@ -348,8 +324,8 @@ pub fn snapshot_empty<E: Env>(shared: &Shared<E>, _closed: &GateClosed<'_>) -> (
     let libraries = shared.engine.scripts.libraries.set();
     let indexes = indexes(shared, &request);
     let mut file = File::new(shared, format(shared, &request), &libraries, &indexes, &request, &start);
-    file.regions = RegionParts::of(shared, &request).into_pieces();
-    while file.add_region_piece() {}
+    file.state = state_pieces(shared, &request);
+    while file.add_state_piece() {}
     file.finish();
     (file.out, start)
 }
@@ -384,14 +360,14 @@ struct Active<E: Env> {
     libraries: Arc<LibrarySet>,
     /// Likewise.
     indexes: Saved,
-    regions: RegionParts,
+    state: AuxFields,
 }
 
 impl<E: Env> Active<E> {
     fn file(&mut self, request: &SnapshotRequest, start: &SnapshotStart) -> File {
         let file =
             File::new(&self.shared, *self.snapshot.format(), &self.libraries, &self.indexes, request, start);
-        File { regions: std::mem::take(&mut self.regions).into_pieces(), ..file }
+        File { state: std::mem::replace(&mut self.state, Box::new(std::iter::empty())), ..file }
     }
 
     /// Lets writes wait, or go on.
@@ -435,7 +411,7 @@ struct File {
     writer: Option<RdbWriter>,
     /// They follow the keys.
     graphs: Pieces,
-    regions: AuxFields,
+    state: AuxFields,
     out: Vec<u8>,
     /// What is to be read before it can be added.
     cold: Vec<ColdPart>,
@@ -491,7 +467,7 @@ impl File {
         File {
             writer: Some(writer),
             graphs: indexes.graphs.clone(),
-            regions: Box::new(std::iter::empty()),
+            state: Box::new(std::iter::empty()),
             out,
             cold: Vec::new(),
             keys: 0,
@@ -532,7 +508,7 @@ impl File {
                         break;
                     }
                 }
-                None if is_walked && self.add_region_piece() => {}
+                None if is_walked && self.add_state_piece() => {}
                 None if is_walked => match (self.graphs.next(), &mut self.writer) {
                     (Some(piece), Some(writer)) => writer.aux(GRAPH_AUX, &piece, &mut self.out),
                     _ => return true,
@@ -564,8 +540,8 @@ impl File {
         }
     }
     /// False: there is none left.
-    fn add_region_piece(&mut self) -> bool {
-        let next = self.regions.next().zip(self.writer.as_mut());
+    fn add_state_piece(&mut self) -> bool {
+        let next = self.state.next().zip(self.writer.as_mut());
         next.map(|((name, piece), writer)| writer.aux(name, &piece, &mut self.out)).is_some()
     }
     fn add_all(&mut self, blocks: Vec<Block>) {

@@ -17,12 +17,7 @@ const ADDRESSES_MAX: usize = 8;
 
 /// Whether this node may take writes as a primary.
 pub fn is_serving<E: Env>(shared: &Shared<E>) -> bool {
-    let status = shared.status(shared.env.now().mono);
-    let has_ended = shared.state.has_ended.load(Ordering::Relaxed);
-    !status.is_replica
-        && !status.is_loading
-        && !has_ended
-        && (status.has_lease || !shared.settings().is_cluster)
+    crate::replica::survive::is_serving(shared)
 }
 
 /// The slots of which this node is the primary.

@@ -4,11 +4,11 @@
 
 use super::hello;
 use super::link::{Route, check_slots};
-use super::survive::{Instant, survive};
 use crate::env::Env;
 use crate::peer::Connection;
 use crate::persist::slot_copy::{Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
+use crate::replica::survive::{Copies, Instant, survive};
 use crate::shared::Shared;
 use engine::regions::{Ledgers, NO_REGION, piece};
 use proto::resp::encode_command;
@@ -81,7 +81,7 @@ async fn fill<E: Env>(
     let mut copy = SlotCopy::new(format, &mut out).at_scale(shared.env.scale());
     let keys = snapshot(shared, &request, &mut copy).await.map_err(|error| error.to_string())?.keys;
     let (instant, ledgers) = out.taken.take().expect("the snapshot has begun")?;
-    survive(shared, instant).await?;
+    survive(shared, instant, Copies::Online).await?;
     for piece in piece::of_ledgers(ledgers, Some(registry.me)) {
         out.step(&piece::slot_of(&piece).expect("it is of a slot").tag(), &[b"PING", &piece]);
         out.flush(CHUNK_BYTES, UNANSWERED_MAX).await?;

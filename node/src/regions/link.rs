@@ -7,11 +7,11 @@
 use super::directory::{is_serving, own_slots};
 use super::reports::Reports;
 use super::state::beats::{Answer, Cache};
-use super::survive::{Instant, NOT_SERVING, survive};
 use super::{SILENCE, caches, clock, fill, hello, mend, positions};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
+use crate::replica::survive::{Copies, Instant, NOT_SERVING, survive};
 use crate::shared::Shared;
 use engine::regions::send::{Hindrance, Progress, write_batch};
 use engine::regions::{ApplyEncoder, NO_REGION, SlotSet, definitions};
@@ -276,7 +276,7 @@ impl<E: Env> Link<E> {
             let (term, mut chunk) = (self.shared.released().term, std::mem::take(&mut self.chunk));
             has_more |= self.make_chunk(&mut rest, &mut chunk)?;
             if chunk.count > 0 {
-                survive(&self.shared, Instant { term, end: self.shared.feed.end() }).await?;
+                survive(&self.shared, Instant { term, end: self.shared.feed.end() }, Copies::Online).await?;
                 self.unacked_bytes += chunk.bytes.len();
                 self.send(&chunk.bytes, Awaited::Batches { count: chunk.count, bytes: chunk.bytes.len() })
                     .await?;

@@ -10,7 +10,7 @@
 //! are for the control thread.
 //!
 //! Invariant: no client waits for another region, unless it says REGION WAIT or writes a key that has its home there.
-//! Invariant: nothing leaves this region before it would survive a failover here (`survive.rs`).
+//! Invariant: nothing leaves this region before it would survive a failover here (`replica/survive.rs`).
 
 pub(crate) mod caches;
 pub(crate) mod clock;
@@ -34,7 +34,6 @@ pub(crate) mod room;
 pub(crate) mod speakers;
 pub mod state;
 pub mod status;
-pub(crate) mod survive;
 mod upkeep;
 pub mod wait;
 

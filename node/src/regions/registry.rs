@@ -1,9 +1,9 @@
 //! Changes the list of regions. In a cluster the voters decide it. A single server puts it into its replication stream.
 
 use super::file;
-use super::survive::{Instant, survive};
 use crate::cluster::decided::{ask_voters, regions::adopt};
 use crate::env::Env;
+use crate::replica::survive::{Copies, Instant, survive};
 use crate::shared::Shared;
 use engine::regions::{NO_REGION, piece};
 use regions::{Registry, SETTING_PREFIX};
@@ -74,5 +74,5 @@ async fn replace_alone<E: Env>(shared: &Arc<Shared<E>>, next: Option<Registry>) 
         Instant::now(shared)
     };
     file::keep(shared, shared.regions.data.registry().as_deref()).await;
-    survive(shared, instant).await.map_err(|why| format!("ERR {why}"))
+    survive(shared, instant, Copies::Online).await.map_err(|why| format!("ERR {why}"))
 }

@@ -19,7 +19,9 @@ use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader, SyncedLog};
 use crate::shared::Shared;
+use engine::feeds::Feeds;
 use engine::script::library::RestorePolicy;
+use engine::slot_state::SlotState;
 use proto::{Offset, ReplId};
 use std::io;
 use std::sync::Arc;
@@ -279,7 +281,8 @@ async fn beside<E: Env>(
     select(shared, &loader)?;
     let keys = count_keys(shared, &loader);
     attach(shared).await;
-    let result = swap(shared, loader.into_beside().expect("loaded beside"), history);
+    let feeds = loader.feeds_beside();
+    let result = swap(shared, loader.into_beside().expect("loaded beside"), &feeds, history);
     drop(aside);
     shared.persist.start_log();
     result.map(|()| keys)
@@ -311,13 +314,18 @@ impl<E: Env> Drop for Aside<'_, E> {
 }
 
 /// Puts what was loaded in the place of what was here. `Err`: that is what is here yet, without a history.
-fn swap<E: Env>(shared: &Arc<Shared<E>>, loaded: Beside, history: (ReplId, Offset)) -> Result<(), LinkEnd> {
+fn swap<E: Env>(
+    shared: &Arc<Shared<E>>,
+    loaded: Beside,
+    feeds: &Feeds,
+    history: (ReplId, Offset),
+) -> Result<(), LinkEnd> {
     tracing::info!("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
     let closed = shared.close_gate();
     let restored = shared.engine.scripts.libraries.restore(&loaded.libraries, RestorePolicy::Flush);
     restored.map_err(|error| LinkEnd::Protocol(format!("a function library does not load: {error}")))?;
     let before = shared.replace_all(Some(loaded.keyspace), &closed);
-    shared.replace_regions(Some(&loaded.regions));
+    shared.replace_slot_state(SlotState { regions: Some(&loaded.regions), feeds: Some(feeds) });
     loaded.indexes.iter().for_each(|definition| crate::persist::load::load_index(shared, definition));
     begin_history(shared, history);
     drop(closed);

@@ -21,6 +21,7 @@ mod side_link;
 pub mod state;
 mod stream_queue;
 mod stream_thread;
+pub(crate) mod survive;
 pub mod sync_queue;
 pub mod temporary_file;
 mod transfer;

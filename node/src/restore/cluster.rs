@@ -19,6 +19,7 @@ use crate::env::Env;
 use crate::peer::{self, Connection, Target};
 use crate::persist::slot_copy::{Restorer, SlotCopy};
 use crate::persist::{SnapshotSink, SnapshotStart};
+use crate::replica::survive::{Copies, Instant, survive};
 use crate::shared::Shared;
 use backup::moment::{self, Moment};
 use backup::{Error, Result};
@@ -287,9 +288,7 @@ async fn send<E: Env>(shared: &Shared<E>, parts: Vec<Fetched>, makes_indexes: bo
         copy.end(keys).await.map_err(|error| io::Error::other(unusable(&file.path, &error).to_string()))?;
     }
     // With `durability async` a successor would otherwise take a part for all.
-    crate::regions::survive::survive(shared, crate::regions::survive::Instant::now(shared))
-        .await
-        .map_err(io::Error::other)
+    survive(shared, Instant::now(shared), Copies::Online).await.map_err(io::Error::other)
 }
 
 /// To this node itself.

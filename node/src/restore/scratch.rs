@@ -131,8 +131,8 @@ impl<E: Env> Scratch<E> {
         if loader.left_out() > 0 {
             return Err(unloadable(&"it has keys that this release cannot read"));
         }
-        // What is restored belongs to no region.
-        drop(scratch.shared.replace_regions(None));
+        // What is restored belongs to no region, and has no outboxes.
+        drop(scratch.shared.replace_slot_state(Default::default()));
         Ok(scratch)
     }
 
@@ -195,6 +195,7 @@ impl<E: Env> Scratch<E> {
             }
             progress.add(stream.len());
         }
+        self.shared.changes.feeds.replace(None);
         indexes.map_or(Ok(()), |all| self.define(&all))
     }
 

@@ -83,6 +83,7 @@ pub struct Shared<E: Env> {
     /// To all primaries, for searches.
     pub search_links: crate::peer::pool::Idle,
     pub(crate) backup: Arc<crate::backup::state::BackupState>,
+    pub(crate) changes: crate::changes::state::ChangesState,
     pub(crate) graphs: Arc<engine::commands::graph::Graphs>,
     pub(crate) graph_threads: crate::env::job_threads::JobThreads,
     pub(crate) pool: crate::env::pool::Pool,

@@ -3,7 +3,9 @@
 
 use crate::backup::state::BackupState;
 use backup::mark::Mark;
+use engine::feeds::Feeds;
 use engine::regions::Regions;
+use engine::slot_state::SlotState;
 use engine::{Cause, Unit};
 use proto::Slot;
 use proto::resp::arguments;
@@ -12,10 +14,12 @@ use replication::stamps::between_ticks;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The node's outermost feed.
 pub(crate) struct Stamped<F> {
     pub feed: F,
     pub stream: Arc<Feed>,
     pub backup: Arc<BackupState>,
+    pub feeds: Arc<Feeds>,
 }
 
 impl<F> Stamped<F> {
@@ -68,6 +72,9 @@ impl<F: engine::Feed> engine::Feed for Stamped<F> {
     }
     fn regions(&self) -> Option<&Regions> {
         self.feed.regions()
+    }
+    fn slot_state(&self) -> SlotState<'_> {
+        SlotState { regions: self.feed.regions(), feeds: Some(&self.feeds) }
     }
     fn pin_stamp(&self) -> Option<(u64, Box<dyn Send + Sync>)> {
         let pin = self.stream.has_clock().then(|| self.stream.pin_stamp())?;

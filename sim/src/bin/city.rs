@@ -1,9 +1,9 @@
-//! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--everything | --plain] [--regions] [--mutation F2] [--trace] [--tell]`
+//! `cargo run -p sim --profile sim --bin city -- [--seeds N] [--seed S] [--everything | --plain] [--regions | --feed] [--mutation F2] [--trace] [--tell]`
 //!
 //! Runs seeds S, S+1, ... and prints what each did; for a failure the line that repeats it. `--trace` prints the trace
 //! alone, for comparing two processes; `--mutation` takes a rule of the router or of search out; `--tell` prints what happens as it happens, the nodes' logs included.
 //! Half of the seeds run the workload of everything: with `--everything` all do, with `--plain` none. With `--regions` each seed runs
-//! several regions.
+//! several regions, and with `--feed` a change feed.
 
 use sim::city::{Plan, regions, run};
 use sim::seeds::Seeds;
@@ -21,6 +21,7 @@ fn main() {
             Some(true) => Plan::everything(seed),
             Some(false) => Plan::plain(seed),
         };
+        let drawn = if seeds.has_feed { drawn.with_feed() } else { drawn };
         let plan = Plan { is_told: seeds.is_told, mutation: seeds.mutation, ..drawn };
         if !seeds.is_trace {
             println!("{plan:?}");
@@ -41,6 +42,7 @@ fn main() {
         );
         if plan.flash.is_some()
             || plan.has_searches
+            || seeds.has_feed
             || plan.everything.is_some()
             || report.coverage.bank_rounds > 0
         {
@@ -50,7 +52,8 @@ fn main() {
             failed += 1;
             report.failures.iter().for_each(|f| println!("  FAILED: {f}"));
             let kind = if plan.everything.is_some() { "everything" } else { "plain" };
-            println!("  repeat: cargo run -p sim --profile sim --bin city -- --seed {seed} --{kind}");
+            let feed = if seeds.has_feed { " --feed" } else { "" };
+            println!("  repeat: cargo run -p sim --profile sim --bin city -- --seed {seed} --{kind}{feed}");
         }
     }
     if !seeds.is_trace {

@@ -42,6 +42,7 @@ pub(super) async fn administer(
         if stage.is_over.get() && stage.is_formed.get() {
             judge(&mut client, &stage).await;
             super::searches::judge_all(&mut client, &ips, &stage).await;
+            super::feed::judge_all(&mut client, &stage).await;
             super::chains::judge_all(&ips, &stage).await;
             if stage.has_flash {
                 count_cold(&mut client, &ips, &stage).await;

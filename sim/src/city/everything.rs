@@ -186,13 +186,14 @@ impl Plan {
     pub(super) fn workload(&self, ips: &[IpAddr], stage: std::rc::Rc<Stage>) -> Option<Workload> {
         let alone = self.everything.as_ref()?.setup(self.seed, ips, move |what| stage.note(what));
         let routed = |node: &Node| Node { router: Some((node.address.ip(), ROUTER_PORT).into()), ..*node };
-        Some(Workload::new(Setup {
+        let workload = Workload::new(Setup {
             nodes: alone.nodes.iter().map(routed).collect(),
             is_cluster: true,
             needs_wait: self.durability == Durability::Async,
             moves_keys: self.faults.iter().any(|(_, fault)| *fault == Fault::Operate(Operation::MoveKeys)),
             ..alone
-        }))
+        });
+        Some(if self.feed.is_some() { workload.with_feed(self.may_lose_entries()) } else { workload })
     }
 }
 

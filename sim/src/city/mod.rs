@@ -12,6 +12,7 @@ pub(crate) mod client;
 mod director;
 pub(crate) mod env;
 pub(crate) mod everything;
+mod feed;
 pub(crate) mod flash;
 mod inquiry;
 mod oracle;
@@ -26,6 +27,7 @@ mod workload;
 #[doc(hidden)]
 pub use backup::{BackupCoverage, run_with_backup};
 pub use everything::{Beside, Everything, Operation};
+pub use feed::Feed;
 pub use flash::{Flash, FlashFault};
 pub use inquiry::Explanation;
 pub use oracle::Oracle;

@@ -1,6 +1,7 @@
 //! What happens in a run: drawn from its seed, printed at its start.
 
 use super::everything::{Beside, Everything, Operation};
+use super::feed::Feed;
 use super::flash::Flash;
 use gossip::rng::Rng;
 use workload::Trouble;
@@ -100,6 +101,8 @@ pub struct Plan {
     pub has_graphs: bool,
     /// The workload of everything runs in the place of the clients above.
     pub everything: Option<Everything>,
+    /// See [`Plan::with_feed`].
+    pub feed: Option<Feed>,
 }
 
 impl Plan {
@@ -158,6 +161,7 @@ impl Plan {
             has_graphs: Rng::new(seed ^ 0x62A3).below(3) == 0,
             faults: faults.into_iter().chain(operators).collect(),
             everything: None,
+            feed: None,
         }
     }
 

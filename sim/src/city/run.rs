@@ -12,7 +12,7 @@ use super::inquiry::{self, Explanation};
 use super::oracle::Oracle;
 use super::plan::{Durability, Fault, Plan};
 use super::workload::write;
-use super::{archive, bank, chains, routed, searches, stranger};
+use super::{archive, bank, chains, feed, routed, searches, stranger};
 use node::load_config::load_args;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -60,6 +60,8 @@ pub struct Coverage {
     pub evictions: u64,
     /// Writes of graphs that were promised.
     pub graph_steps: u64,
+    /// Entries of a change feed that were judged.
+    pub feed_entries: u64,
 }
 
 /// What clients and the director of faults share.
@@ -72,6 +74,8 @@ pub(super) struct Stage {
     pub coverage: RefCell<Coverage>,
     pub has_flash: bool,
     pub has_series: bool,
+    /// Whether the counters may lose entries. `None`: there are none.
+    pub may_lose_counts: Cell<Option<bool>>,
     pub is_formed: Cell<bool>,
     /// Odd while the cluster forms, and from a fault that nobody has planned until it has healed.
     pub strikes: Cell<u64>,
@@ -179,6 +183,9 @@ pub(super) fn simulate(
     if let Some((everything, workload)) = plan.everything.as_ref().zip(workload.as_ref()) {
         everything.start_clients(&mut sim, workload);
     }
+    if plan.feed.is_some() {
+        feed::start_clients(&mut sim, plan, &ips, &stage, workload.clone());
+    }
     backup.iter().for_each(|backup| backup.start_clients(&mut sim, plan, &ips, &stage));
     for c in 0..plan.clients {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
@@ -250,6 +257,9 @@ pub(super) fn simulate(
         coverage: Coverage {
             compared: counts.compared,
             rounds: Story::ALL.map(told),
+            feed_entries: workload
+                .as_ref()
+                .map_or(stage.coverage.borrow().feed_entries, |workload| workload.compared_entries()),
             evictions: told(Story::Eviction),
             ..*stage.coverage.borrow()
         },
@@ -286,6 +296,7 @@ fn directives(plan: &Plan) -> Vec<String> {
     ];
     let mut words = single_server();
     words.extend(cluster.iter().flatten().map(|word| word.to_string()));
+    words.extend(plan.feed_directives());
     words.extend(plan.flash.iter().flat_map(Flash::directives));
     words.extend(plan.everything.iter().flat_map(Everything::directives));
     words

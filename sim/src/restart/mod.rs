@@ -5,6 +5,7 @@
 //!
 //! Invariant: a run is decided by its seed: same seed, same trace.
 
+mod feed;
 mod plan;
 mod promise;
 mod run;

@@ -1,5 +1,6 @@
 //! One run: write, work on the files, end, start again, compare.
 
+use super::feed;
 use super::plan::{End, Files, Job, Life, Plan};
 use super::promise::{Loss, Promises};
 use crate::city::Everything;
@@ -144,7 +145,7 @@ pub fn run(plan: &Plan) -> Report {
 
 fn start(sim: &mut Sim<'_>, host: &'static str, env: &SimEnv, plan: &Plan) {
     let (env, files, workers) = (env.clone(), plan.files, plan.workers.to_string());
-    let cold_base = plan.cold_base;
+    let (cold_base, has_feed) = (plan.cold_base, feed::is_in(plan));
     let more: Vec<String> = plan.everything.iter().flat_map(Everything::directives).collect();
     sim.host(host, move || {
         let (env, workers, more) = (env.clone(), workers.clone(), more.clone());
@@ -155,6 +156,9 @@ fn start(sim: &mut Sim<'_>, host: &'static str, env: &SimEnv, plan: &Plan) {
                 vec!["--port", &port, "--bind", "0.0.0.0", "--protected-mode", "no", "--workers", &workers];
             // The disk loses sectors that were not synced, also in the middle of others.
             args.extend(["--aof-load-corrupt-tail-max-size", "1gb"]);
+            if has_feed {
+                args.extend(feed::DIRECTIVES);
+            }
             match files {
                 Files::Snapshots => args.extend(["--save", "3600 1"]),
                 Files::Log(fsync) => {
@@ -292,6 +296,11 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>, wo
         tokio::time::sleep(Duration::from_secs(2)).await;
         stage.promises.borrow_mut().log_ended_ms = None;
         compare(ip, &mut client, may_lose, life.end, stage).await;
+        if feed::is_in(plan) {
+            let keys =
+                (0..KEYS).map(|number| format!("key:{number}")).chain(["left", "right"].map(String::from));
+            feed::check(ip, &mut client, keys).await.unwrap_or_else(|why| stage.fail(why));
+        }
         if let Some(workload) = workload {
             check(workload, may_lose, begun_ms, stage).await;
         }

@@ -81,6 +81,9 @@ impl Operator<'_> {
     async fn compare_all(&mut self) -> Result<Contents, String> {
         let (all, shards) = (self.all_contents().await?, self.shards().await?);
         self.compare_with_model(&all)?;
+        if let Some(consumer) = &self.workload.consumer {
+            consumer.borrow_mut().compare(self.workload, &all)?;
+        }
         // In a cluster the primaries answer, whichever node is asked.
         let own_indexes = shards[0].replicas.iter().filter(|_| !self.workload.setup.is_cluster);
         for node in own_indexes.chain([&shards[0].primary]) {

@@ -9,6 +9,7 @@ pub fn is_drawn(spec: &Spec) -> bool {
     matches!(spec.command.run, Handler::Keys(_))
         && has_key(spec.command.args)
         && !name.starts_with("region|")
+        && !name.starts_with("changes|")
         && !IN_SCENARIOS.contains(&name)
         && !LEFT_OUT.iter().any(|(names, _)| names.contains(&name))
 }
@@ -131,11 +132,12 @@ CLUSTER DIGEST SLOTS 0 16383
 CLUSTER SAVECONFIG";
 
 /// Commands that no client sends, with the reason. The name of a container stands for its other subcommands.
-pub const LEFT_OUT: [(&[&str], &str); 9] = [
+pub const LEFT_OUT: [(&[&str], &str); 10] = [
     (
         &["ft.add", "ft.del", "ft.get", "ft.mget"],
         "they are old names for HSET, DEL and HGETALL, and are replicated as these",
     ),
+    (&["changes"], "nodes send them to each other in runs with a change feed"),
     (&["region"], "regions send them to each other, or they show or set up regions and use no key"),
     (
         &["psync", "replconf", "restore-asking", "graph.apply", "cluster|syncslots"],

@@ -15,6 +15,7 @@
 pub mod check;
 pub mod client;
 pub mod commands;
+pub mod consumer;
 pub mod extremes;
 mod grammar;
 mod graphs;

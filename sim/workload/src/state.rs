@@ -1,5 +1,6 @@
 //! What the clients, the operator and the checks of one run share.
 
+use crate::consumer::Consumer;
 use crate::link::{Connect, eventually};
 use crate::model::Model;
 use crate::rounds::Story;
@@ -93,6 +94,7 @@ pub struct Workload {
     /// Rounds that have come to a good end.
     pub(crate) told: RefCell<BTreeMap<Story, u64>>,
     pub(crate) quiet: RefCell<Vec<crate::check::Quiet>>,
+    pub(crate) consumer: Option<RefCell<Consumer>>,
 }
 
 /// Two tags of one shard, of which one is about to leave it.
@@ -120,6 +122,7 @@ impl Workload {
             has_dead_links: Cell::new(false),
             told: RefCell::default(),
             quiet: RefCell::default(),
+            consumer: None,
         }
     }
 
@@ -131,6 +134,15 @@ impl Workload {
     /// The same in a region, beside workloads with these seeds in the others.
     pub fn beside(self, others: Vec<u64>) -> Workload {
         Workload { others, ..self }
+    }
+
+    /// The same for servers with [`crate::consumer::FEED`]. `may_lose`: the feed may have gaps.
+    pub fn with_feed(self, may_lose: bool) -> Workload {
+        Workload { consumer: Some(Consumer::new(may_lose).into()), ..self }
+    }
+    /// Keys that the checks have compared with their last entry in the feed.
+    pub fn compared_entries(&self) -> u64 {
+        self.consumer.as_ref().map_or(0, |consumer| consumer.borrow().compared)
     }
 
     pub fn pause(&self) {

@@ -25,6 +25,7 @@ targets!(
     acl,
     backup,
     bus,
+    changes,
     commands,
     cypher,
     extremes,

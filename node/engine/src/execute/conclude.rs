@@ -1,13 +1,13 @@
 //! The end of a write, whoever has made it: a command, expiry or eviction. A merge from another region is a command.
 //!
-//! In this order: the ledgers of regions get their stamps, the unit goes into the feed, clients that wait for the keys are served, indexes
-//! and clients that cache are told, the locks are released, and notifications go out.
+//! In this order: the ledgers of regions get their stamps, the outboxes of change feeds their entries, the unit goes into the feed,
+//! clients that wait for the keys are served, indexes and clients that cache are told, the locks are released, and notifications go out.
 
 use super::exec_context::ExecContext;
 use super::propagate::{self, Cause};
 use super::session::Session;
-use crate::Rng;
 use crate::keys::{Keys, blocking};
+use crate::{Rng, Spec};
 use proto::Slot;
 
 /// Who has written.
@@ -15,6 +15,16 @@ enum Author<'s> {
     Client(&'s mut Session),
     /// The node has removed keys by itself.
     Node(Cause),
+}
+
+impl Keys<'_> {
+    /// Ends one command of a write. `has_changed`: false if it has only met what had expired.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn end_command(&mut self, spec: &Spec, has_changed: bool) {
+        self.record_notes(has_changed);
+        self.make_entries(&spec.full_name);
+    }
 }
 
 /// Ends a command or a transaction, and hands back what its [`Keys`] have borrowed.
@@ -44,13 +54,35 @@ pub(crate) fn settle<'g>(
     if keys.effects.dirty > 0 {
         keys.stats.dirty.add(keys.effects.dirty);
     }
-    if !keys.effects.ready.is_empty() {
+    if keys.is_noted || !keys.effects.ready.is_empty() {
+        return settle_for_listeners(context, session, keys, slots);
+    }
+    stage(context, session, keys, slots);
+    keys.release_unnoted(context);
+}
+
+#[inline(never)]
+fn settle_for_listeners<'g>(
+    context: &mut ExecContext<'g>,
+    session: &mut Session,
+    keys: &mut Keys<'g>,
+    slots: &[Slot],
+) {
+    if keys.effects.ready.is_empty() {
+        keys.fill_outboxes();
+        stage(context, session, keys, slots);
+    } else {
         append_and_serve(context, Author::Client(session), keys, slots);
-    } else if !keys.unit.is_empty() && !session.is_primary_link {
+    }
+    keys.release(context);
+}
+
+#[inline(always)]
+fn stage(context: &mut ExecContext, session: &mut Session, keys: &mut Keys<'_>, slots: &[Slot]) {
+    if !keys.unit.is_empty() && !session.is_primary_link {
         let slot = slot_of_unit(keys, slots);
         session.written = context.local.staging.propagate(context.engine, slot, &keys.unit, &mut keys.locks);
     }
-    keys.release(context);
 }
 
 /// As [`conclude`], for keys of one slot that have expired or were evicted.
@@ -94,6 +126,7 @@ fn append_and_serve<'g>(
 impl Author<'_> {
     /// Appends the unit at once, and empties it. Returns the offset that served clients wait for at their workers.
     fn append(&mut self, context: &ExecContext, keys: &mut Keys<'_>, slots: &[Slot]) -> u64 {
+        keys.fill_outboxes();
         let slot = || slot_of_unit(keys, slots);
         let written = match self {
             Author::Node(_) if keys.unit.is_empty() => 0,

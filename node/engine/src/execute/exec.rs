@@ -108,7 +108,7 @@ pub(super) fn exec(
     if flags & flag::LINKED != 0
         && keys.reach_partners_of_all(session.multi.as_ref().expect("checked above")).is_err()
     {
-        keys.give_back(context);
+        conclude(context, session, &mut keys, &slots);
         return Ok(if context.has_far_partners() { Outcome::NeedsGate } else { Outcome::again_later() });
     }
     let is_broken = !is_held && transaction::is_watch_broken(session, &mut keys);

@@ -614,11 +614,9 @@ pub(crate) fn paused(keys: &mut Keys<'_>, session: &Session, slots: &[Slot]) -> 
 /// The keyspace as this session's commands see it.
 #[inline]
 pub(crate) fn keys<'g>(context: &mut ExecContext<'g>, session: &Session, locks: Locks<'g>) -> Keys<'g> {
-    let mut keys = Keys::new(context, locks, session.db);
     // The source of a slot that arrives has carried the commands out, as a primary has.
-    keys.is_replayed = session.is_primary_link || session.importing.is_some();
-    keys.may_expire &= !keys.is_replayed;
-    keys.regions = keys.regions.filter(|_| !keys.is_replayed);
+    let is_replayed = session.is_primary_link || session.importing.is_some();
+    let mut keys = Keys::of(context, locks, session.db, is_replayed);
     keys.sees_expired = keys.is_replayed || session.is_import_source && context.settings.is_importing;
     keys.is_no_touch = session.is_no_touch;
     keys.is_for_all_nodes = session.face != Face::Cluster;
@@ -676,8 +674,8 @@ pub(crate) fn run_one(
             split::split_last(keys);
         }
     }
-    if keys.regions.is_some() {
-        keys.record_notes(keys.effects.dirty > dirty);
+    if keys.has_notes {
+        keys.end_command(spec, keys.effects.dirty > dirty);
     }
     unfinished
 }

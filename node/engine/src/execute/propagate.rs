@@ -3,6 +3,7 @@
 use super::locks::Locks;
 use crate::Engine;
 use crate::regions::Regions;
+use crate::slot_state::SlotState;
 use proto::resp::encode_command;
 use proto::{SharedBytes, Slot};
 
@@ -170,6 +171,11 @@ pub trait Feed: Send + Sync {
     /// Where writes are noted for other regions. `None`: this engine cannot be in one.
     fn regions(&self) -> Option<&Regions> {
         None
+    }
+    /// What slots carry beside their keys.
+    #[doc(hidden)]
+    fn slot_state(&self) -> SlotState<'_> {
+        SlotState { regions: self.regions(), feeds: None }
     }
     /// B4, B5: the stamp of a continuous backup, at which a write may still come while the second value lives. `None`: there is no backup.
     #[doc(hidden)]

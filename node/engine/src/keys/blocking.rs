@@ -170,7 +170,7 @@ fn run_for(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Waiter, args: Args) -> O
     cx.is_resumed = true;
     let result: Result<(), Error> = run(&mut cx);
     let (is_waiting, replay) = (cx.unfinished.is_some(), cx.replay);
-    keys.record_notes(keys.effects.dirty > dirty);
+    keys.end_command(waiter.spec, keys.effects.dirty > dirty);
     keys.db = db;
     if let Err(error) = result {
         if !waiter.ends_on_error {

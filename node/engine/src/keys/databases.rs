@@ -5,6 +5,7 @@ use super::watched::Presence;
 use super::{Keys, indexing};
 use proto::Slot;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 impl<'g> Keys<'g> {
     /// Removes all keys of a database, or of all. Only under the exclusive global lock.
@@ -25,6 +26,7 @@ impl<'g> Keys<'g> {
             self.record_flush(keyspace.occupied(0, Slot::default()));
         }
         for db in all {
+            self.note_flush(db, keyspace.occupied(db, Slot::default()));
             for slot in keyspace.occupied(db, Slot::default()) {
                 if let Some(table) = self.locks.guard(slot).db_mut(db).take_table() {
                     self.effects.garbage.push(Box::new(table));
@@ -74,6 +76,12 @@ impl<'g> Keys<'g> {
         for slot in slots.iter().copied() {
             let other = |db| if db == a { Some(Some(b)) } else { (db == b).then_some(Some(a)) };
             self.mark_watched(slot, other);
+        }
+        if self.feeds.is_some() && a != b {
+            let keyspace = &*self.engine.keyspace;
+            let changed =
+                BTreeSet::from_iter([a, b].into_iter().flat_map(|db| keyspace.occupied(db, Slot::default())));
+            [a, b].into_iter().for_each(|db| self.note_flush(db, changed.iter().copied()));
         }
         self.locks.release();
         self.engine.keyspace.swap_dbs(a, b, closed);

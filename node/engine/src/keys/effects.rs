@@ -29,6 +29,8 @@ pub struct Effects {
     pub(crate) flushes: Vec<Option<u16>>,
     /// What the command has changed, for other regions.
     pub(crate) notes: super::notes::Notes,
+    /// The same for change feeds.
+    pub(crate) feed_notes: crate::feeds::notes::Notes,
     /// Values from the store.
     pub guests: Guests,
     /// There is more than the lists say: `is_emptied`, or there are guests.

@@ -33,7 +33,42 @@ pub fn publish_event(set: u32, name: &str, db: u16, key: &[u8], publish: &mut dy
     }
 }
 
+/// How many events a command has had so far.
+#[derive(Clone, Copy)]
+pub(crate) struct EventCount {
+    for_subscribers: usize,
+    for_feeds: usize,
+}
+
 impl Keys<'_> {
+    #[cold]
+    pub(super) fn note_event(&mut self, key: &[u8], class: u32, name: &'static str) {
+        self.note_for_feeds(key, Some((class, name)));
+        if self.settings.notify_keyspace_events & class != 0 {
+            self.effects.events.push(Event { name, db: self.db, key: key.to_vec(), fields: Vec::new() });
+        }
+    }
+
+    pub(crate) fn has_event_listeners(&self) -> bool {
+        self.event_classes != 0
+    }
+
+    pub(crate) fn event_count(&self) -> EventCount {
+        EventCount { for_subscribers: self.effects.events.len(), for_feeds: self.effects.feed_notes.count() }
+    }
+
+    /// Gives the events since `first` other names. `None` drops one.
+    pub(crate) fn rename_events(
+        &mut self,
+        first: EventCount,
+        rename: impl Fn(&'static str) -> Option<&'static str>,
+    ) {
+        let last = self.effects.events.split_off(first.for_subscribers);
+        let renamed = last.into_iter().filter_map(|event| Some(Event { name: rename(event.name)?, ..event }));
+        self.effects.events.extend(renamed);
+        self.effects.feed_notes.rename(first.for_feeds, rename);
+    }
+
     /// Forgets the events that the commands so far have caused. Keys that have expired meanwhile are still told of.
     pub(crate) fn forget_events(&mut self) {
         self.effects.events.retain(|event| matches!(event.name, "expired" | "hexpired"));

@@ -18,6 +18,7 @@ use super::{Keys, may_remove_from};
 use crate::execute::conclude::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
+use crate::feeds::{Catalogue, Feeds};
 use crate::settings::{EvictionPolicy, notify};
 use crate::text::glob;
 use crate::{Error, ExecContext, Settings, Status};
@@ -248,7 +249,9 @@ struct Sample<'a> {
     is_for_flash: bool,
     /// Patterns of keys that may not go.
     spared: Option<Arc<[Vec<u8>]>>,
-    /// Keys that have matched one of them.
+    /// The streams of these change feeds may not go either.
+    feeds: Option<Arc<Catalogue>>,
+    /// Keys that were spared.
     spared_seen: u32,
     /// The best first, and at most `victims`.
     best: SmallVec<[Candidate; VICTIMS_MAX]>,
@@ -277,6 +280,7 @@ impl<'a> Sample<'a> {
             among,
             is_for_flash,
             spared,
+            feeds: context.engine.feed.slot_state().feeds.filter(|feeds| feeds.is_on()).map(Feeds::catalogue),
             spared_seen: 0,
             best: SmallVec::new(),
             victims,
@@ -339,7 +343,9 @@ impl<'a> Sample<'a> {
         }
         let is_spared =
             |patterns: &[Vec<u8>]| patterns.iter().any(|pattern| glob::matches(pattern, entry.key(), false));
-        if self.spared.as_deref().is_some_and(is_spared) {
+        if self.spared.as_deref().is_some_and(is_spared)
+            || self.feeds.as_ref().is_some_and(|feeds| feeds.has_stream(db, entry.key()))
+        {
             self.spared_seen += 1;
             return;
         }

@@ -11,6 +11,7 @@ pub mod effects;
 mod events;
 pub mod evict;
 pub mod expire;
+mod feeding;
 pub mod guests;
 pub mod index_check;
 mod index_filling;
@@ -38,6 +39,7 @@ use watched::Presence;
 use crate::execute::exec_context::{ChangedKey, ExecContext, Host, YieldPoint};
 use crate::execute::locks::{At, Locks, Place, Places};
 use crate::execute::propagate::Unit;
+use crate::feeds::Feeds;
 use crate::regions::Regions;
 use crate::regions::abroad::is_abroad;
 use crate::settings::{Settings, notify};
@@ -45,6 +47,7 @@ use crate::stats::Stats;
 pub use budget::Budget;
 pub use effects::Effects;
 use events::Event;
+pub(crate) use events::EventCount;
 pub use events::publish_event;
 use notes::Opening;
 use proto::resp::Reply;
@@ -81,6 +84,27 @@ fn regions_of(engine: &Engine) -> Option<&Regions> {
     engine.feed.regions().filter(|regions| regions.is_on())
 }
 
+/// Who puts something into the state of a slot for each write.
+struct Listeners<'g> {
+    regions: Option<&'g Regions>,
+    feeds: Option<&'g Feeds>,
+    /// Of the events that the feeds want.
+    classes: u32,
+}
+
+impl<'g> Listeners<'g> {
+    /// A replayed write brings its state along. What clients write at a replica has no entries.
+    #[inline(always)]
+    fn of(engine: &'g Engine, is_replayed: bool, is_replica: bool) -> Listeners<'g> {
+        let state = engine.feed.slot_state();
+        let regions = state.regions.filter(|regions| regions.is_on() && !is_replayed);
+        let is_fed =
+            |feeds: &&Feeds| feeds.is_on() && !is_replica && (!is_replayed || feeds.lacks_rule("C2"));
+        let feeds = state.feeds.filter(is_fed);
+        Listeners { regions, feeds, classes: feeds.map_or(0, Feeds::classes) }
+    }
+}
+
 /// The keyspace as one command sees it.
 pub struct Keys<'g> {
     pub locks: Locks<'g>,
@@ -101,8 +125,14 @@ pub struct Keys<'g> {
     pub is_no_touch: bool,
     /// Clients want to be told of keys that change.
     is_tracked: bool,
-    /// Somebody wants to know which keys change: those clients, or an index.
-    is_noted: bool,
+    /// Somebody wants to know which keys change: those clients, an index, or a change feed that has met one of its keys.
+    pub(crate) is_noted: bool,
+    /// The classes of events that subscribers or change feeds want.
+    event_classes: u32,
+    /// Regions or such a feed need to know when a command ends.
+    pub(crate) has_notes: bool,
+    /// `None`: there is no change feed, or another node has made the entries of what runs here (C2).
+    pub(crate) feeds: Option<&'g Feeds>,
     /// Where changes are noted for other regions. `None`: the node is in no region, or another node has noted what runs here.
     pub(crate) regions: Option<&'g Regions>,
     /// The user may read keys that the command's arguments do not name.
@@ -228,6 +258,18 @@ impl<'g> Keys<'g> {
     /// Borrows the worker's unit and list of effects; [`Keys::give_back`] returns them.
     #[inline]
     pub fn new(context: &mut ExecContext<'g>, locks: Locks<'g>, db: u16) -> Keys<'g> {
+        Keys::of(context, locks, db, false)
+    }
+
+    /// As [`Keys::new`], also for commands that another node has carried out.
+    #[inline(always)]
+    pub(crate) fn of(
+        context: &mut ExecContext<'g>,
+        locks: Locks<'g>,
+        db: u16,
+        is_replayed: bool,
+    ) -> Keys<'g> {
+        let listeners = Listeners::of(context.engine, is_replayed, context.status.is_replica);
         Keys {
             locks,
             places: Places::default(),
@@ -239,13 +281,17 @@ impl<'g> Keys<'g> {
             // While writes wait nothing is removed by itself either.
             may_expire: !context.status.is_replica
                 && !context.status.is_paused
-                && !context.settings.is_importing,
+                && !context.settings.is_importing
+                && !is_replayed,
             sees_expired: false,
-            is_replayed: false,
+            is_replayed,
             is_no_touch: false,
             is_tracked: context.is_tracked,
             is_noted: context.is_tracked || context.engine.search.is_on(),
-            regions: regions_of(context.engine),
+            event_classes: context.settings.notify_keyspace_events | listeners.classes,
+            has_notes: listeners.regions.is_some(),
+            feeds: listeners.feeds,
+            regions: listeners.regions,
             may_read_any: true,
             cluster: context.cluster,
             is_for_all_nodes: false,
@@ -266,8 +312,12 @@ impl<'g> Keys<'g> {
     /// Looks whether keys that change are to be noted.
     #[inline]
     pub(crate) fn look_again(&mut self) {
+        // Only a fast path looks again, and at a replica that takes no writes of clients.
+        let listeners = Listeners::of(self.engine, self.is_replayed, false);
         self.is_noted = self.is_tracked || self.engine.search.is_on();
-        self.regions = regions_of(self.engine).filter(|_| !self.is_replayed);
+        self.event_classes = self.settings.notify_keyspace_events | listeners.classes;
+        (self.has_notes, self.regions, self.feeds) =
+            (listeners.regions.is_some(), listeners.regions, listeners.feeds);
     }
 
     /// Whether the slot waits for the keys of other regions. Until then none of its keys expires or is evicted.
@@ -288,6 +338,11 @@ impl<'g> Keys<'g> {
             self.index_changes();
             self.tell_changes(context.host);
         }
+        self.release_unnoted(context);
+    }
+    /// As [`Keys::release`], where nobody wants to know which keys change.
+    #[inline(always)]
+    pub(crate) fn release_unnoted(&mut self, context: &mut ExecContext<'g>) {
         self.locks.release();
         self.unit.clear();
         self.effects.dirty = 0;
@@ -480,6 +535,7 @@ impl<'g> Keys<'g> {
 
     /// Removes a key whose time has come, as a write of its own.
     pub fn expire(&mut self, key: &[u8]) {
+        self.note_last_value(key);
         let (mut db, hash) = self.db_mut(key, Opening::Expired);
         let value = db.remove(key, hash);
         value.into_iter().for_each(|value| self.discard(value));
@@ -487,7 +543,7 @@ impl<'g> Keys<'g> {
         self.unit.push_expired(self.db, &[verb, key]);
         self.stats.expired.add(1);
         // It is no change of the command that met the key, which may yet fail or give up.
-        self.touched(key);
+        self.tell_watchers(key);
         self.event(key, notify::EXPIRED, "expired");
         if let Some(change) = self.effects.changed.last_mut() {
             change.is_own = false;
@@ -525,7 +581,7 @@ impl<'g> Keys<'g> {
         self.stats.expired_fields.add(fields.len() as u64);
         self.name_fields(fields);
         self.note_run_out(key, fields);
-        self.touched(key);
+        self.tell_watchers(key);
         if let Some(change) = self.effects.changed.last_mut() {
             change.is_own = false;
         }
@@ -727,6 +783,7 @@ impl<'g> Keys<'g> {
 
     /// Removes the collection at a key, of which nothing is to be left. The caller has said [`Keys::changed`].
     pub fn drop_all(&mut self, key: &[u8]) {
+        self.note_last_value(key);
         let (mut db, hash) = self.db_mut(key, Opening::Value);
         if let Some(value) = db.remove(key, hash) {
             self.discard(value);
@@ -830,9 +887,7 @@ impl<'g> Keys<'g> {
     /// Tells subscribers of a key that is about to get a value of this type, whatever it had.
     #[inline]
     fn note_stored(&mut self, key: &[u8], kind: impl FnOnce() -> Kind) {
-        if self.settings.notify_keyspace_events & (notify::NEW | notify::OVERWRITTEN | notify::TYPE_CHANGED)
-            != 0
-        {
+        if self.event_classes & (notify::NEW | notify::OVERWRITTEN | notify::TYPE_CHANGED) != 0 {
             self.tell_stored(key, kind());
         }
     }
@@ -855,7 +910,7 @@ impl<'g> Keys<'g> {
     /// Tells subscribers of a key that is about to be made.
     #[inline]
     fn note_if_new(&mut self, key: &[u8]) {
-        if self.settings.notify_keyspace_events & notify::NEW != 0 {
+        if self.event_classes & notify::NEW != 0 {
             self.tell_if_new(key);
         }
     }
@@ -891,6 +946,7 @@ impl<'g> Keys<'g> {
             self.note_missing(key);
             return false;
         }
+        self.note_last_value(key);
         let (mut db, hash) = self.db_mut(key, Opening::Value);
         let value = db.remove(key, hash).expect("it is there");
         self.discard(value);
@@ -917,13 +973,28 @@ impl<'g> Keys<'g> {
         #[cfg(test)]
         touched::note_change(key);
         self.effects.dirty += 1;
-        self.touched(key);
+        self.tell_watchers(key);
         self.event(key, class, event);
     }
 
     /// As [`Keys::changed`] without counting a further change or telling an event.
     #[inline]
     pub fn touched(&mut self, key: &[u8]) {
+        self.tell_watchers(key);
+        self.note_for_feeds(key, None);
+    }
+
+    /// Counts changes of a key that only change feeds are told of, such as those of a stream's groups.
+    pub(crate) fn changed_quietly(&mut self, key: &[u8], count: u64) {
+        self.effects.dirty += count;
+        if count > 0 {
+            self.note_for_feeds(key, None);
+        }
+    }
+
+    /// Tells of a change those who need no event for it: indexes, and clients that cache, watch or wait.
+    #[inline]
+    fn tell_watchers(&mut self, key: &[u8]) {
         let at = self.place(key);
         if self.is_noted {
             self.note_change(key);
@@ -972,30 +1043,12 @@ impl<'g> Keys<'g> {
         self.side(slot).mark_watchers(db, key, Presence::Live, now);
     }
 
-    /// Tells subscribers of keyspace notifications, if any class is switched on.
+    /// Tells subscribers of keyspace notifications and change feeds, if they want this class.
     #[inline]
     pub fn event(&mut self, key: &[u8], class: u32, name: &'static str) {
-        if self.settings.notify_keyspace_events & class != 0 {
-            self.note_event(key, name);
+        if self.event_classes & class != 0 {
+            self.note_event(key, class, name);
         }
-    }
-    #[cold]
-    fn note_event(&mut self, key: &[u8], name: &'static str) {
-        self.effects.events.push(Event { name, db: self.db, key: key.to_vec(), fields: Vec::new() });
-    }
-
-    pub(crate) fn event_count(&self) -> usize {
-        self.effects.events.len()
-    }
-    /// Gives the events from the one with this number on other names. `None` drops one.
-    pub(crate) fn rename_events(
-        &mut self,
-        first: usize,
-        rename: impl Fn(&'static str) -> Option<&'static str>,
-    ) {
-        let last = self.effects.events.split_off(first);
-        let renamed = last.into_iter().filter_map(|event| Some(Event { name: rename(event.name)?, ..event }));
-        self.effects.events.extend(renamed);
     }
 
     /// What lives beside the slot of `key`: watchers and waiters; made on demand.

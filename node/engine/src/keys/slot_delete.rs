@@ -5,8 +5,11 @@ use super::watched::Presence;
 use crate::Engine;
 use crate::execute::propagate::Unit;
 use crate::execute::propagate::{Cause, propagate};
+use crate::feeds::Feeds;
+use crate::feeds::notes::{Notes, Values};
+use crate::settings::notify;
 use proto::Slot;
-use storage::{SlotGuard, Value};
+use storage::{SlotGuard, Value, ValueRef};
 
 /// Keys that were deleted, with their values. Large ones take long to free.
 pub type Taken = Vec<(Vec<u8>, Value)>;
@@ -27,13 +30,40 @@ pub fn delete_keys_telling(
     take_keys(engine, slot, keys_max).iter().inspect(|(key, _)| told(key)).count()
 }
 
-/// As [`delete_keys`], and hands over what was there. The slot's ledger goes when no key is left.
+/// As [`delete_keys`], and hands over what was there. The slot's state goes when no key is left.
 pub fn take_keys(engine: &Engine, slot: Slot, keys_max: usize) -> Taken {
-    let mut guard = engine.keyspace.lock_wait(slot);
-    let Some(db) = (0..engine.keyspace.databases()).find(|db| !guard.db(*db).is_empty()) else {
-        crate::regions::piece::drop_ledger(engine, slot);
-        return Vec::new();
-    };
+    let (mut guard, mut unit) = (engine.keyspace.lock_wait(slot), Unit::default());
+    let mut taken = Vec::new();
+    match (0..engine.keyspace.databases()).find(|db| !guard.db(*db).is_empty()) {
+        Some(db) => taken = remove_first(engine, &mut guard, db, keys_max, &mut unit),
+        None => engine.feed.slot_state().drop_slot(slot, &mut unit),
+    }
+    append(engine, slot, &unit);
+    taken
+}
+
+/// Deletes all keys of a locked slot that stays at this node, in one unit with the `flush` entries of change feeds.
+#[doc(hidden)]
+pub fn flush(engine: &Engine, feeds: &Feeds, guard: &mut SlotGuard<'_>, now_ms: i64) -> Taken {
+    let (mut taken, mut notes, mut unit) = (Vec::new(), Notes::default(), Unit::default());
+    for db in 0..engine.keyspace.databases() {
+        if !guard.db(db).is_empty() {
+            notes.note_flush(feeds, db, guard.slot());
+            taken.extend(remove_first(engine, guard, db, usize::MAX, &mut unit));
+        }
+    }
+    notes.fill_outboxes((engine, feeds), now_ms, &mut unit, |_| false);
+    append(engine, guard.slot(), &unit);
+    taken
+}
+
+fn remove_first(
+    engine: &Engine,
+    guard: &mut SlotGuard<'_>,
+    db: u16,
+    keys_max: usize,
+    unit: &mut Unit,
+) -> Taken {
     let mut keys: Vec<Vec<u8>> = Vec::new();
     let mut cursor = 0;
     loop {
@@ -47,7 +77,7 @@ pub fn take_keys(engine: &Engine, slot: Slot, keys_max: usize) -> Taken {
         }
     }
     let keys: Vec<&[u8]> = keys.iter().map(|k| k.as_slice()).collect();
-    take(engine, &mut guard, db, &keys)
+    remove(engine, guard, db, &keys, unit)
 }
 
 /// Deletes keys of one slot and replays that. Called under the global lock; waits for the slot.
@@ -62,6 +92,45 @@ pub fn delete_telling(engine: &Engine, slot: Slot, db: u16, keys: &[&[u8]], told
 
 /// As [`delete`] in a slot that is locked, and hands over what was there.
 pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]]) -> Taken {
+    let mut unit = Unit::default();
+    let taken = remove(engine, guard, db, keys, &mut unit);
+    append(engine, guard.slot(), &unit);
+    taken
+}
+
+/// As [`take`], for keys that MIGRATE has sent to another server. Change feeds get `del` entries.
+#[doc(hidden)]
+pub fn take_migrated(
+    engine: &Engine,
+    guard: &mut SlotGuard<'_>,
+    db: u16,
+    keys: &[&[u8]],
+    now_ms: i64,
+) -> Taken {
+    let Some(feeds) = engine.feed.slot_state().feeds else { return take(engine, guard, db, keys) };
+    let (mut notes, mut unit) = (Notes::default(), Unit::default());
+    keys.iter().for_each(|key| notes.note_last_value(feeds, db, key, &mut (engine, &*guard), now_ms));
+    let taken = remove(engine, guard, db, keys, &mut unit);
+    taken.iter().for_each(|(key, _)| notes.note(feeds, db, key, Some((notify::GENERIC, "del"))));
+    notes.end_command("migrate", &mut (engine, &*guard), now_ms);
+    notes.fill_outboxes((engine, feeds), now_ms, &mut unit, |_| false);
+    append(engine, guard.slot(), &unit);
+    taken
+}
+
+impl Values for (&Engine, &SlotGuard<'_>) {
+    fn get(&mut self, db: u16, key: &[u8]) -> Option<ValueRef<'_>> {
+        self.1.db(db).get(key, self.0.keyspace.hash(key)).map(|entry| entry.value())
+    }
+}
+
+fn append(engine: &Engine, slot: Slot, unit: &Unit) {
+    if !unit.is_empty() {
+        propagate(engine, Some(slot), unit, Cause::Departure);
+    }
+}
+
+fn remove(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]], unit: &mut Unit) -> Taken {
     let mut taken = Vec::new();
     let mut args: Vec<&[u8]> = vec![b"DEL"];
     for key in keys {
@@ -77,17 +146,16 @@ pub fn take(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]])
     }
     if args.len() > 1 {
         super::indexing::forget(engine, guard.slot(), db, &args[1..]);
-        let mut unit = Unit::default();
         unit.push(db, &args);
-        propagate(engine, Some(guard.slot()), &unit, Cause::Departure);
     }
     taken
 }
 
-/// Tells the log and the replicas that all slots are empty. Called under the exclusive global lock, by who empties them.
+/// Tells the log and the replicas that all slots are empty, and have no state. Called under the exclusive global lock, by who empties them.
 #[doc(hidden)]
 pub fn append_flush(engine: &Engine) {
     let mut unit = Unit::default();
+    engine.feed.slot_state().push_emptied(&mut unit);
     unit.push(0, &[b"FLUSHALL"]);
     propagate(engine, None, &unit, Cause::Departure);
 }

@@ -4,7 +4,8 @@ use crate::text::glob;
 use crate::{Engine, Settings};
 
 /// The home of a key. The first pattern that matches counts.
-pub(super) fn home_of<'a>(settings: &'a Settings, key: &[u8]) -> Option<&'a str> {
+#[doc(hidden)]
+pub fn home_of<'a>(settings: &'a Settings, key: &[u8]) -> Option<&'a str> {
     settings
         .region_homes
         .iter()
@@ -22,6 +23,7 @@ pub(super) fn is_other(engine: &Engine, home: &str) -> bool {
 
 /// Whether the key has its home in another region.
 #[inline]
-pub(crate) fn is_abroad(engine: &Engine, settings: &Settings, key: &[u8]) -> bool {
+#[doc(hidden)]
+pub fn is_abroad(engine: &Engine, settings: &Settings, key: &[u8]) -> bool {
     home_of(settings, key).is_some_and(|home| is_other(engine, home))
 }

@@ -45,6 +45,7 @@ fn load(cx: &mut Cx) -> Result<(), Error> {
     let events = cx.keys.event_count();
     let piece = piece::of_command(step).filter(|piece| piece::slot_of(piece) == Some(slot));
     if is_begin {
+        cx.keys.note_gap(slot);
         as_replayed(cx.keys, |keys| delete_all(keys, slot, &step[1..]));
         let mut cell = regions.cell(slot);
         let mut extras = Extras::default();

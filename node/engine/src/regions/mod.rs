@@ -30,6 +30,8 @@ pub(crate) mod trail;
 mod types;
 mod values;
 
+#[doc(hidden)]
+pub use abroad::{home_of, is_abroad};
 pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 pub(crate) use admit::{admit, admit_graph, admit_write};
 pub use fill::LOAD;

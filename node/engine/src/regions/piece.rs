@@ -1,20 +1,17 @@
-//! How ledgers and the registry travel where Redis must be able to read along: as the argument of a PING in the replication stream and
-//! the append-only file, and as an AUX field of a snapshot. Redis ignores both.
-//!
-//! A piece begins with [`MARK`], the version, and two bytes for its subject: a slot, the registry, or all ledgers.
+//! Ledgers and the registry as pieces (`slot_state/piece.rs`). The subject of one is a slot, the registry, or all ledgers.
 
 use super::state::{Cell, Ledgers};
 use super::{DB, Regions};
 use crate::execute::propagate::{Cause, propagate};
+use crate::slot_state::piece::{self, Kind};
 use crate::{Args, Engine, Error, Unit};
 use proto::Slot;
-use regions::{Region, Registry, SlotLedger, WIRE_VERSION};
+use regions::{Region, Registry, SlotLedger};
 use std::sync::Arc;
 
 /// Name of the fields of an RDB file that hold pieces.
-pub const AUX: &[u8] = b"shoal-region";
+pub const AUX: &[u8] = Kind::Regions.aux();
 
-const MARK: &[u8; 3] = b"\xffrg";
 /// Its text follows. Nothing follows: the node belongs to no region.
 const REGISTRY: u16 = u16::MAX;
 /// No slot has a ledger any more.
@@ -23,23 +20,17 @@ const NO_LEDGERS: u16 = u16::MAX - 1;
 const DAMAGED: Error = Error::text("ERR A piece of a region's ledger is damaged, or is of a later release");
 
 pub(super) fn head(subject: u16) -> [u8; 6] {
-    let [high, low] = subject.to_be_bytes();
-    [MARK[0], MARK[1], MARK[2], WIRE_VERSION, high, low]
+    Kind::Regions.head(subject)
 }
 
 fn split(piece: &[u8]) -> Option<(u16, &[u8])> {
-    let (own, rest) = piece.split_first_chunk::<6>()?;
-    let subject = u16::from_be_bytes([own[4], own[5]]);
-    (*own == head(subject)).then_some((subject, rest))
+    Kind::Regions.split(piece)
 }
 
-/// The piece that a command carries.
+/// The piece of regions that a command carries.
 #[inline]
 pub fn of_command<'a>(args: Args<'a>) -> Option<&'a [u8]> {
-    match args {
-        [name, piece] if piece.starts_with(MARK) && name.eq_ignore_ascii_case(b"PING") => Some(piece),
-        _ => None,
-    }
+    piece::of_command(args).filter(|piece| Kind::of(piece) == Some(Kind::Regions))
 }
 
 /// The slot that a piece is about.
@@ -75,6 +66,21 @@ impl Regions {
         }
         Ok(())
     }
+
+    pub(crate) fn snapshot(&self, slots: &[Slot]) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+        of_ledgers(self.ledgers(slots.iter().copied()), None)
+    }
+
+    /// The piece that drops all ledgers.
+    pub(crate) fn piece_of_nothing() -> [u8; 6] {
+        head(NO_LEDGERS)
+    }
+
+    pub(crate) fn drop_slot(&self, slot: Slot, unit: &mut Unit) {
+        if self.has_ledger(slot) {
+            reset(&mut self.cell(slot), slot, unit);
+        }
+    }
 }
 
 impl Cell {
@@ -89,7 +95,7 @@ impl Cell {
 }
 
 pub(super) fn push(unit: &mut Unit, piece: &[u8]) {
-    unit.push(DB, &[b"PING", piece]);
+    piece::push(unit, DB, piece);
 }
 
 /// Removes the ledger of a locked slot, if it has one.
@@ -99,14 +105,6 @@ pub(super) fn reset(cell: &mut Cell, slot: Slot, unit: &mut Unit) {
     }
 }
 
-/// As [`reset`], as a unit of its own, for a slot that is another node's now.
-pub(crate) fn drop_ledger(engine: &Engine, slot: Slot) {
-    let Some(regions) = engine.feed.regions().filter(|regions| regions.has_ledger(slot)) else { return };
-    let mut unit = Unit::default();
-    reset(&mut regions.cell(slot), slot, &mut unit);
-    propagate(engine, Some(slot), &unit, Cause::Departure);
-}
-
 /// Tells a single server's replicas and its log of a new registry. Under the exclusive global lock.
 pub fn append_registry(engine: &Engine, registry: Option<&Registry>) {
     append(engine, &of_registry(registry));
@@ -114,7 +112,7 @@ pub fn append_registry(engine: &Engine, registry: Option<&Registry>) {
 
 /// Removes all ledgers, also at replicas. Under the exclusive global lock. Returns them.
 pub fn drop_ledgers(engine: &Engine, regions: &Regions) -> Ledgers {
-    append(engine, &head(NO_LEDGERS));
+    append(engine, &Regions::piece_of_nothing());
     regions.replace_ledgers(None)
 }
 

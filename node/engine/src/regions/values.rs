@@ -133,8 +133,8 @@ impl Values for Target<'_, '_> {
         let Change { keys, before, .. } = self.0.get_mut();
         let at = keys.place(key);
         keys.set_only_place(Place::new(key, KeyAhead { slot: at.slot, hash: at.hash }));
-        let has_events = keys.settings.notify_keyspace_events != 0;
-        *before = has_events.then(|| (keys.event_count(), keys.stored(key).is_some()));
+        keys.note_last_value(key);
+        *before = keys.has_event_listeners().then(|| (keys.event_count(), keys.stored(key).is_some()));
     }
     /// The events so far name the steps of the merge. Subscribers are to hear what has happened in the other region.
     fn end_merge(&mut self, key: &[u8], cause: Cause) {

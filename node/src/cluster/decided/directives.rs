@@ -9,7 +9,7 @@ use gossip::Topology;
 /// Directives that say what becomes of keys. Each node has its own values, until a client of the router sets one.
 pub(crate) fn is_about_data(name: &str) -> bool {
     const NAMES: &str = "appendfsync appendonly auto-aof-rewrite-min-size auto-aof-rewrite-percentage busy-reply-threshold \
-        hll-sparse-max-bytes lazyfree-lazy-expire lfu-decay-time lfu-log-factor maxmemory maxmemory-except maxmemory-policy \
+        change-buffer hll-sparse-max-bytes lazyfree-lazy-expire lfu-decay-time lfu-log-factor maxmemory maxmemory-except maxmemory-policy \
         maxmemory-samples min-replicas-max-lag min-replicas-to-write notify-keyspace-events proto-max-bulk-len save \
         stop-writes-on-bgsave-error graph-query-memory graph-rows-max graph-timeout graph-timeout-max";
     const FAMILIES: [&str; 9] =

@@ -71,7 +71,7 @@ impl Foreign {
             if !is_foreign[slot.index()] || *is_empty {
                 continue;
             }
-            let has_any = shared.engine.keyspace.has_keys(slot) || shared.regions.data.has_ledger(slot);
+            let has_any = shared.engine.keyspace.has_keys(slot) || shared.engine.feed.slot_state().has(slot);
             if has_any && !empty(shared, topology, slot, gate).await {
                 return;
             }

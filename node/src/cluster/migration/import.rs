@@ -3,6 +3,7 @@
 use crate::env::Env;
 use crate::worker::host::HostCx;
 use engine::execute::session::Face;
+use engine::slot_state::piece;
 use engine::{Error, HostOutcome};
 use migration::Tag;
 use proto::{Epoch, Offset};
@@ -28,6 +29,15 @@ pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
         3 if cx.is_word(2, "RESTORE") => restore(cx),
         _ => Err(Error::Syntax),
     }
+}
+
+/// A PING that brings a piece of a slot's state with the slot. `None`: it is any other PING.
+pub(crate) fn take_piece<E: Env>(cx: &mut HostCx<E>) -> Option<Result<HostOutcome, Error>> {
+    let piece = piece::of_command(cx.args)
+        .filter(|piece| cx.session.importing.is_some() && piece::slot_of(piece).is_some())?;
+    let taken = engine::execute::admission::check_import(cx.session);
+    let taken = taken.and_then(|()| cx.shared().engine.feed.slot_state().take_piece(piece, true));
+    Some(taken.and_then(|()| cx.ok()).map(|_| HostOutcome::Replayed))
 }
 
 /// CLUSTER SYNCSLOTS RESTORE: what follows on this connection are the keys of `restore-from`.

@@ -8,7 +8,7 @@
 pub(crate) mod by_keys;
 mod export;
 mod foreign;
-mod import;
+pub(crate) mod import;
 mod link;
 pub mod state;
 mod writes;

@@ -1,7 +1,7 @@
 //! Which of the writes in the replication stream go to the target of a slot migration.
 
 use crate::mirror::changes::{Change, change_of};
-use engine::regions::piece;
+use engine::slot_state::piece;
 use engine::{Table, Unit};
 use proto::Slot;
 use proto::resp::{Limits, Request, Span, parse_request};

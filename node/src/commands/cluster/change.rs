@@ -280,6 +280,9 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     };
     if matches!(request, Request::Migrating { .. } | Request::Importing { .. }) {
         crate::commands::region::refuse_in_region(cx, engine::regions::NO_KEY_BY_KEY)?;
+        if cx.shared().changes.feeds.is_on() {
+            return Err(crate::commands::changes::NO_KEY_BY_KEY);
+        }
     }
     let is_leaving = matches!(request, Request::Migrating { .. });
     let is_arriving = matches!(request, Request::Importing { .. })

@@ -1,5 +1,5 @@
-//! What CLUSTER EXPLAIN finds by asking the primaries for their state: full memory, and the age of the backup. Other findings name a
-//! primary that does not answer.
+//! What CLUSTER EXPLAIN finds by asking the primaries for their state: full memory, the age of the backup, and change feeds that lag or
+//! lose entries. Other findings name a primary that does not answer.
 
 use crate::commands::observe_state::{self, IS_FULL};
 use crate::env::Env;
@@ -42,6 +42,48 @@ pub(super) async fn of_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -
         findings.push(finding(Severity::Warning, "full", address, text));
     }
     findings.extend(backup(&states, view.nodes.iter().filter(|node| node.serves_slots()).count()));
+    for (address, state) in &states {
+        let feeds = field(state, "feeds").and_then(Value::as_list).unwrap_or_default();
+        findings.extend(feeds.iter().flat_map(|feed| of_feed(address, feed)));
+    }
+    findings
+}
+
+fn of_feed(address: &str, feed: &Value) -> Vec<Finding> {
+    const LAG_MS_MAX: i64 = 5000;
+    /// As long as the alert lasts.
+    const LOSS_SHOWN_MS: i64 = 30 * 60 * 1000;
+    let number = |name| field(feed, name).and_then(Value::as_int);
+    let [lag_ms, lost, gaps, trimmed] =
+        ["lag_ms", "lost", "gaps", "trimmed"].map(|name| number(name).unwrap_or(0));
+    let (name, mut findings) =
+        (format!("The change feed '{}'", text(feed, "stream").escape_debug()), Vec::new());
+    let is_failing = text(feed, "state") == "failing";
+    if is_failing || lag_ms > LAG_MS_MAX {
+        let cause = if is_failing {
+            format!(" Its stream cannot be written: {}", text(feed, "last_error"))
+        } else {
+            String::new()
+        };
+        let text = format!("{name} is {:.1} s behind at {address}.{cause}", lag_ms as f64 / 1000.0);
+        findings.push(finding(Severity::Warning, "feed-lag", address, text));
+    }
+    if let Some(age_ms) = number("loss_age_ms").filter(|age_ms| *age_ms < LOSS_SHOWN_MS) {
+        let kinds = [
+            (lost, "entries dropped for lack of change-buffer"),
+            (gaps, "gaps in the stream"),
+            (trimmed, "entries trimmed before a group had read them"),
+        ];
+        let kinds = Vec::from_iter(
+            kinds.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{what}: {count}")),
+        );
+        let text = format!(
+            "{name} has lost entries at {address}, last {} s ago ({}).",
+            age_ms / 1000,
+            kinds.join("; ")
+        );
+        findings.push(finding(Severity::Warning, "feed-loss", address, text));
+    }
     findings
 }
 

@@ -1,10 +1,11 @@
 //! CLUSTER FLUSHSLOT: deletes the keys of a slot, as Valkey 9 does.
 
 use super::{Outcome, slot_arg, view};
-use crate::cluster::slot_delete::delete_some;
+use crate::cluster::slot_delete::{delete_some, forget};
 use crate::env::Env;
 use crate::worker::host::HostCx;
 use engine::Error;
+use engine::keys::slot_delete;
 use proto::view::Role;
 use storage::Ownership;
 
@@ -30,9 +31,23 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     }
     let shared = cx.shared().clone();
     loop {
-        if shared.engine.keyspace.lock_wait(slot).state().ownership == Ownership::Paused {
+        let mut guard = shared.engine.keyspace.lock_wait(slot);
+        if guard.state().ownership == Ownership::Paused {
             return Err(Error::text("TRYAGAIN The slot is about to move to another shard"));
         }
+        if shared.changes.feeds.is_any() && view.owner(slot).is_some_and(|owner| owner.id == view.myself) {
+            let taken = slot_delete::flush(
+                &shared.engine,
+                &shared.changes.feeds,
+                &mut guard,
+                cx.host.batch_state.now.wall.0,
+            );
+            drop(guard);
+            forget(&shared, taken);
+            cx.session.written = shared.feed.end().0;
+            break;
+        }
+        drop(guard);
         if delete_some(&shared, slot) == 0 {
             break;
         }

@@ -42,9 +42,10 @@ pub fn decide<E: Env>(
     note(cx);
     let (is_nested, shared) = (cx.is_nested(), cx.shared().clone());
     let begins_sharing = values.iter().any(|(name, value)| *name == sharing::DIRECTIVE && value == "yes");
+    // A client of the router cannot choose the node that gets its next command. Who has made a feed counts on all later writes.
+    let awaits_all = cx.host.client.door == Door::Router
+        || values.iter().any(|(name, _)| *name == crate::config::changes::DIRECTIVE);
     let values = values.into_iter().map(|(name, value)| (name.to_string(), Some(value))).collect();
-    // A client of the router cannot choose the node that gets its next command.
-    let awaits_all = cx.host.client.door == Door::Router;
     let ask = move |reply: PendingReply<E::Socket>| {
         ask_voters(&shared.clone(), values, move |result| {
             if let Err(text) = result {
@@ -126,5 +127,6 @@ pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         next.reset_and_set(&name, &[from_bytes(cx.args[i + 1])]).map_err(|text| Error::Text(text.into()))?;
         values.push((directive.name, next.as_set(directive.name)));
     }
+    values.iter().try_for_each(|(name, _)| crate::commands::changes::admit(cx, name, &next))?;
     decide(cx, values, || {})
 }

@@ -1,4 +1,4 @@
-// The head of the page, and the tables of nodes, regions and events.
+// The head of the page, and the tables of nodes, regions, change feeds and events.
 const two = (first, second) => el('span', '', first, second ? el('small', '', second) : null);
 const marked = (level, text) => el('span', level && 'is-' + level, text);
 
@@ -96,12 +96,12 @@ function regions() {
   const own = stateOf(cluster.me)?.region;
   $('regions-part').hidden = !own;
   if (!own) return;
-  const links = regionLinks(), time = ms => ms ? micros(ms * 1000) : '0 ms';
+  const links = regionLinks();
   const state = (word, why) => two(marked(word !== 'online' && 'warn', word), why);
   const rows = own.others.map(({ name, address }) => {
     const link = links.find(one => one.name === name);
-    return !link ? [two(name, address), 'not known here'] : [two(name, link.address), state(link.state, link.last_error), time(link.lag_ms),
-      link.missing_ms ? marked('warn', time(link.missing_ms)) : '–', link.state === 'online' ? link.rtt_ms ? time(link.rtt_ms) : '< 1 ms' : '–',
+    return !link ? [two(name, address), 'not known here'] : [two(name, link.address), state(link.state, link.last_error), millis(link.lag_ms),
+      link.missing_ms ? marked('warn', millis(link.missing_ms)) : '–', link.state === 'online' ? link.rtt_ms ? millis(link.rtt_ms) : '< 1 ms' : '–',
       bytes(link.sent_bytes), bytes(link.received_bytes)];
   });
   const columns = ['Region', 'State', '#Behind this one by', '#Its changes missing for', '#Round trip', '#Sent', '#Received'];
@@ -109,4 +109,41 @@ function regions() {
   $('regions').replaceChildren(table(columns, [[two(own.name, 'this region'), state(own.state)], ...rows].map(whole)));
   const untold = slotOwners().filter(one => !stateOf(one.id)).map(one => one.address);
   if (untold.length) $('regions').append(el('p', 'soft', `Without the links of ${untold.join(', ')}.`));
+}
+
+// Each feed over all primaries: the worst state with its error, the greatest lag, the latest loss, and the sums.
+// Replicas repeat the waiting bytes of their primary. Outside a cluster the only node counts, whatever its role.
+function joinedFeeds() {
+  const order = ['other-region', 'ok', 'removed', 'failing'], groups = new Map();
+  const counted = cluster.nodes.filter(one => cluster.mode !== 'cluster' || !one.primary);
+  for (const feed of counted.flatMap(one => stateOf(one.id)?.feeds || [])) {
+    const key = `${feed.db} ${feed.stream}`;
+    groups.set(key, [...groups.get(key) || [], feed]);
+  }
+  return [...groups.values()].map(all => ({
+    ...all.reduce((worst, one) => order.indexOf(one.state) > order.indexOf(worst.state) ? one : worst),
+    ...Object.fromEntries(['waiting_bytes', 'added', 'lost', 'gaps', 'trimmed'].map(field => [field, sum(all, one => one[field])])),
+    lag_ms: Math.max(...all.map(one => one.lag_ms)),
+    loss_age_ms: Math.min(...all.map(one => one.loss_age_ms ?? Infinity)),
+  })).sort((a, b) => a.stream.localeCompare(b.stream) || a.db - b.db);
+}
+
+function feeds() {
+  const all = joinedFeeds();
+  $('feeds-part').hidden = !all.length;
+  $('feeds').replaceChildren(table(['Stream', 'State', '#Behind by', '#Waiting', '#Added', '#Dropped', '#Gaps', '#Trimmed unread'], all.map(feedCells)));
+  const untold = slotOwners().filter(one => !stateOf(one.id)?.feeds).map(one => one.address);
+  if (untold.length) $('feeds').append(el('p', 'soft', `Without the numbers of ${untold.join(', ')}.`));
+}
+
+function feedCells(feed) {
+  const isFailing = feed.state === 'failing';
+  return [
+    two(feed.stream, feed.db && 'database ' + feed.db),
+    two(marked(isFailing && 'bad', feed.state), isFailing && named(feed.last_error)),
+    marked(isBehind(feed) && 'warn', millis(feed.lag_ms)),
+    bytes(feed.waiting_bytes),
+    count(feed.added),
+    ...[feed.lost, feed.gaps, feed.trimmed].map(n => marked(n && hasRecentLoss(feed) && 'warn', count(n))),
+  ];
 }

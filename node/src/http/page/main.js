@@ -69,7 +69,7 @@ every(() => 2000, null, async isWanted => {
   if (differs(one => one.nodes.map(({ id, address }) => [id, address]))) choices();
   if (differs(one => [one.history, one.names.map(({ address, name }) => [address, name])])) events();
   if (before && differs(one => [one.is_ok, one.unserved, one.nodes])) explain();
-  [head, service, nodes, regions, draw].forEach(show => show());
+  [head, service, nodes, regions, feeds, draw].forEach(show => show());
   if (cluster.moves?.length) moves(await get('moves'));
   else $('moves').replaceChildren();
 });

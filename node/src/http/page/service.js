@@ -125,8 +125,22 @@ function warnings(one) {
     state?.rdb === 'failed' && `${name} could not save its RDB file.`,
     state?.aof === 'failed' && `${name} could not write its AOF.`,
     cluster.mode !== 'cluster' && ['failing', 'foreign'].includes(state?.backup) && `${name} writes no backup. ${state.backup_error}.`,
+    ...cluster.mode !== 'cluster' ? (state?.feeds || []).flatMap(feedWarnings) : [],
     state?.has_history === false && `${name} has no http-port, so the charts lack it.`,
   ].filter(Boolean);
+}
+
+// The limits are those of CLUSTER EXPLAIN.
+const FEED_LAG_MS_MAX = 5000, FEED_LOSS_SHOWN_MS = 30 * 60 * 1000;
+const isBehind = feed => feed.lag_ms > FEED_LAG_MS_MAX;
+const hasRecentLoss = feed => isKnown(feed.loss_age_ms) && feed.loss_age_ms < FEED_LOSS_SHOWN_MS;
+
+function feedWarnings(feed) {
+  const name = `The change feed '${feed.stream}'` + (feed.db ? ` of database ${feed.db}` : '');
+  return [
+    feed.state === 'failing' ? `${name} cannot write its stream: ${feed.last_error}` : isBehind(feed) && `${name} is ${millis(feed.lag_ms)} behind.`,
+    hasRecentLoss(feed) && `${name} has lost entries in the last ${seconds(FEED_LOSS_SHOWN_MS / 1000)}.`,
+  ];
 }
 
 // The others are folded away, so that the charts stay in sight.

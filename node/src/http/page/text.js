@@ -19,6 +19,7 @@ const scaled = (n, by, units) => {
 const count = n => scaled(n, 1000, ['', ' k', ' M', ' G']);
 const bytes = n => scaled(n, 1024, [' B', ' KB', ' MB', ' GB', ' TB']);
 const micros = n => n >= 1e6 ? digits(n / 1e6) + ' s' : n >= 1000 ? digits(n / 1000) + ' ms' : digits(n) + ' µs';
+const millis = n => n ? micros(n * 1000) : '0 ms';
 const seconds = n => n < 60 ? digits(n) + ' s' : n < 3600 ? digits(n / 60) + ' min'
   : n < 86400 ? digits(n / 3600) + ' h' : digits(n / 86400) + ' d';
 const percent = n => digits(n) + ' %';

@@ -8,7 +8,7 @@ use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use engine::execute::decision;
 use engine::keys::waiters::Mailbox;
-use engine::regions::piece;
+use engine::slot_state::piece;
 use engine::spec::{Handler, flag};
 use engine::stats::Stats;
 use engine::{Args, Error, Host, HostOutcome, Local, Session, Spec, Status};
@@ -142,7 +142,7 @@ impl<E: Env> Host for StreamHost<'_, E> {
                 out.int(self.shared.publish(Space::Sharded, channel, message) as i64);
             }
             ("ping", _) if let Some(piece) = piece::of_command(args) => {
-                self.shared.regions.data.take_piece(piece, self.shared.settings().is_cluster)?;
+                self.shared.engine.feed.slot_state().take_piece(piece, self.shared.settings().is_cluster)?;
                 out.ok();
             }
             ("ping", _) if let Some(record) = decision::of_command(args) => {

@@ -8,7 +8,7 @@ use super::{Applier, ApplyError, UNIT_BYTES_MAX};
 use crate::env::Env;
 use engine::Engine;
 use engine::execute::decision;
-use engine::regions::piece;
+use engine::slot_state::piece;
 use proto::resp::{Limits, Partial, Request, Span, parse_request};
 use std::ops::Range;
 
@@ -166,7 +166,7 @@ fn is_link_command(name: &[u8]) -> bool {
     name.is_empty() || name.eq_ignore_ascii_case(b"PING") || name.eq_ignore_ascii_case(b"REPLCONF")
 }
 
-/// Whether a PING carries a piece of a region's ledger or the record of a transaction, which are part of the data.
+/// Whether a PING carries a piece of a slot's state or the record of a transaction, which are part of the data.
 fn is_piece(spans: &[Span], buffer: &[u8]) -> bool {
     let carries = |args: &[&[u8]]| piece::of_command(args).is_some() || decision::of_command(args).is_some();
     matches!(spans, [name, argument] if carries(&[name.of(buffer), argument.of(buffer)]))

@@ -332,7 +332,7 @@ fn default_limit(thresholds: &Thresholds) -> usize {
     }
 }
 
-fn xadd(cx: &mut Cx) -> Result<(), Error> {
+pub(super) fn xadd(cx: &mut Cx) -> Result<(), Error> {
     let options = Options::parse(cx, true)?;
     let (key, pairs) = (cx.args[1], cx.args.get(options.id_at + 1..).unwrap_or(&[]));
     let Some(new_id) = options.id.filter(|_| !pairs.is_empty() && pairs.len().is_multiple_of(2)) else {
@@ -415,7 +415,7 @@ fn choose_id(log: &Log, new_id: NewId, now_ms: u64, notes: Option<&StreamNotes>)
     id.filter(|id| *id > last).ok_or(TOO_SMALL)
 }
 
-fn xtrim(cx: &mut Cx) -> Result<(), Error> {
+pub(super) fn xtrim(cx: &mut Cx) -> Result<(), Error> {
     let options = Options::parse(cx, false)?;
     let key = cx.args[1];
     let mut notes = options.notes(cx)?;

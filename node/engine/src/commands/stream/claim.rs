@@ -285,7 +285,7 @@ impl<'a> Claims<'a> {
                 super::replay_consumer(cx, key, group, self.consumer);
             }
         }
-        cx.keys.effects.dirty += self.replayed.len() as u64;
+        cx.keys.changed_quietly(key, self.replayed.len() as u64);
         self.replayed.iter().for_each(|claim| replay_claim(cx, key, group, claim));
     }
 }
@@ -392,7 +392,7 @@ fn xclaim(cx: &mut Cx) -> Result<(), Error> {
         && claims.replayed.is_empty()
     {
         replay_position(cx, key, name, last_id, entries_read);
-        cx.keys.effects.dirty += 1;
+        cx.keys.changed_quietly(key, 1);
     }
     claims.finish(cx, key, name, notes);
     Ok(())

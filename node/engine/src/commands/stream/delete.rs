@@ -166,7 +166,7 @@ fn xdelex(cx: &mut Cx) -> Result<(), Error> {
         ids.iter().map(each).collect::<Vec<Fate>>()
     })?;
     let fates = fates.expect("the stream is there");
-    cx.keys.effects.dirty += u64::from(removal.has_acknowledged());
+    cx.keys.changed_quietly(key, u64::from(removal.has_acknowledged()));
     removal.tell(cx.keys, notes.filter(|_| removal.has_deleted() || removal.has_acknowledged()));
     said_deleted(cx.keys, key, fates.iter().filter(|fate| **fate == Fate::Deleted).count());
     cx.replay_nothing();

@@ -306,7 +306,7 @@ fn xack(cx: &mut Cx) -> Result<(), Error> {
         notes.end(cx.keys);
     }
     // Redis: no event, and no matter for WATCH.
-    cx.keys.effects.dirty += acknowledged as u64;
+    cx.keys.changed_quietly(key, acknowledged as u64);
     cx.out.int(acknowledged as i64);
     Ok(())
 }
@@ -354,7 +354,7 @@ fn xackdel(cx: &mut Cx) -> Result<(), Error> {
     let fates = fates.expect("the stream is there");
     said_deleted(cx.keys, key, deleted);
     let acknowledged = fates.iter().filter(|fate| **fate != Fate::NotThere).count();
-    cx.keys.effects.dirty += acknowledged as u64;
+    cx.keys.changed_quietly(key, acknowledged as u64);
     removal.tell(cx.keys, notes.filter(|_| acknowledged > 0));
     cx.replay_nothing();
     removal.replay(cx);

@@ -2,6 +2,8 @@
 //! state of groups to replicas.
 
 pub mod add;
+#[doc(hidden)]
+pub mod changes;
 pub mod claim;
 pub mod delete;
 pub mod group;

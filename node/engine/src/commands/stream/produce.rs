@@ -145,7 +145,7 @@ fn xcfgset(cx: &mut Cx) -> Result<(), Error> {
     })?;
     stays_in_region(cx, key);
     // Redis: no event, and no matter for WATCH.
-    cx.keys.effects.dirty += u64::from(is_new == Some(true));
+    cx.keys.changed_quietly(key, u64::from(is_new == Some(true)));
     cx.out.ok();
     Ok(())
 }
@@ -187,7 +187,7 @@ fn xidmprecord(cx: &mut Cx) -> Result<(), Error> {
     })?;
     stays_in_region(cx, key);
     match noted.flatten() {
-        None => cx.keys.effects.dirty += 1,
+        None => cx.keys.changed_quietly(key, 1),
         Some(before) if before == id => {}
         Some(_) => {
             return Err(Error::text("ERR IID already exists for this producer with a different stream ID"));

@@ -609,7 +609,7 @@ fn read_for(
     })?;
     let effects = effects.flatten().expect("the group was there");
     notes.into_iter().for_each(|notes| notes.end(cx.keys));
-    cx.keys.effects.dirty += 1;
+    cx.keys.changed_quietly(key, 1);
     if effects.is_created {
         group_changed(cx.keys, key, "xgroup-createconsumer");
         if effects.delivered.is_empty() {

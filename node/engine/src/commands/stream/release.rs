@@ -139,7 +139,7 @@ fn xnack(cx: &mut Cx) -> Result<(), Error> {
         notes.end(cx.keys);
     }
     // Redis: no event, and no matter for WATCH.
-    cx.keys.effects.dirty += released.len() as u64;
+    cx.keys.changed_quietly(key, released.len() as u64);
     cx.keys.serve_waiters(key);
     // Those with equal counters together, in the order in which they were released.
     for same in released.chunk_by(|a, b| a.1 == b.1) {

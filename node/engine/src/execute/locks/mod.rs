@@ -118,11 +118,16 @@ impl<'g> Locks<'g> {
         self.reservation.iter_mut().for_each(|reservation| reservation.unlock());
     }
 
-    /// Also locks `slots` if none of them has to be waited for. Order does not matter for a lock that is not waited for.
-    pub fn try_extend(&mut self, slots: &[Slot]) -> bool {
+    /// A long command has its slots to itself from now on.
+    pub(crate) fn end_reservation(&mut self) {
         if let Some(reservation) = self.reservation.take() {
             *self = Locks::of_guards(self.keyspace, reservation.into_guards());
         }
+    }
+
+    /// Also locks `slots` if none of them has to be waited for. Order does not matter for a lock that is not waited for.
+    pub fn try_extend(&mut self, slots: &[Slot]) -> bool {
+        self.end_reservation();
         if slots.iter().filter_map(|slot| self.nth(self.number(*slot)?)).any(SlotGuard::is_reserved) {
             return false;
         }

@@ -1,30 +1,10 @@
 //! Every command of the table that writes, in one of two regions: it answers as without regions, and all nodes have what it has changed.
 
 use super::World;
-use crate::keys::touched::{Words, filled, tokens};
+use crate::keys::touched::{OTHER_TYPES, Words, filled, tokens};
 use crate::spec::{Handler, flag};
 use crate::testing::Runner;
 use crate::{Outcome, Rng};
-
-/// Keys of the types that [`filled`] leaves out. A line gets one in the place of its first key half of the time.
-const OTHER_TYPES: &[(&str, &str)] = &[
-    ("json", r#"JSON.SET own $ '{"m":[1,2],"km":"a","1":{"b":true},"0":1}'"#),
-    ("bf", "BF.ADD own 1"),
-    ("cf", "CF.ADD own 1"),
-    ("cms", "CMS.INITBYDIM own 10 2"),
-    ("topk", "TOPK.RESERVE own 2"),
-    ("tdigest", "TDIGEST.CREATE own"),
-    ("ts.", "TS.ADD own 1 1 DUPLICATE_POLICY SUM LABELS m 1; TS.ADD own 2 5"),
-    ("ft.sug", "FT.SUGADD own m 1"),
-    ("v", "VADD own VALUES 2 1 2 m"),
-    ("ar", "ARSET own 0 1 2 m"),
-    ("pf", "PFADD own 1 2"),
-    (
-        "x",
-        "XADD own 1-* 1 1; XADD own 2-* m 1; XGROUP CREATE own m 0; XREADGROUP GROUP m m COUNT 1 STREAMS own >",
-    ),
-    ("h", "HSET own 1 1 m 2 0 x; HPEXPIRE own 5000 FIELDS 1 m"),
-];
 
 #[test]
 fn every_write_reaches_the_other_region_and_the_replicas() {

@@ -161,7 +161,7 @@ pub(super) struct Change<'a, 'g> {
     pub dropped: Vec<[u8; 8]>,
     pub graphs: graph::Arrivals,
     /// Before the merge of a key: the number of events, and whether the key was there. `None`: no events are sent.
-    pub before: Option<(usize, bool)>,
+    pub before: Option<(crate::keys::EventCount, bool)>,
 }
 
 impl<'a, 'g> Change<'a, 'g> {

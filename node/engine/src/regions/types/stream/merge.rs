@@ -204,7 +204,7 @@ impl Merge<'_, '_, '_> {
         });
         ended.expect("it is a stream, and in memory");
         self.hide(TOPS, Some(&tops.to_bytes()));
-        self.change.keys.effects.dirty += 1;
+        self.change.keys.changed_quietly(key, 1);
         self.change.keys.serve_waiters(key);
     }
 

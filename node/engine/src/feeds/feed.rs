@@ -1,0 +1,165 @@
+//! What a node holds of one feed: the outboxes of its slots, the positions of its streams, and counters.
+
+use changes::{FeedId, Outbox, Position};
+use proto::{Slot, lock};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::{Mutex, OnceLock};
+
+/// Memory is taken for so many slots at a time.
+const CHUNK_SLOTS: usize = u64::BITS as usize;
+
+pub struct ChangeFeed {
+    pub id: FeedId,
+    /// By part: the key of its stream, and the slot of that key.
+    pub streams: Vec<(Vec<u8>, Slot)>,
+    outboxes: BySlot<Outbox>,
+    /// By source slot. Each belongs to the slot of its stream.
+    positions: BySlot<Position>,
+    /// A bit for each outbox that has something to send.
+    waiting: Box<[AtomicU64]>,
+    /// In all outboxes.
+    bytes: AtomicUsize,
+    pub tally: Tally,
+}
+
+/// Counters of this process.
+#[derive(Default)]
+pub struct Tally {
+    /// Entries that were added to streams here.
+    pub added: AtomicU64,
+    /// Entries of writes here that had no room.
+    pub lost: AtomicU64,
+    /// Gaps that were added to streams here.
+    pub gaps: AtomicU64,
+    /// Entries that were trimmed here before some group had read them.
+    pub trimmed: AtomicU64,
+    /// When one of the last three has last grown. 0: never.
+    pub last_loss_ms: AtomicI64,
+}
+
+impl Tally {
+    /// Adds to one of its counters of what some consumer will miss.
+    pub(crate) fn count_loss(&self, counter: &AtomicU64, count: u64, now_ms: i64) {
+        if count > 0 {
+            counter.fetch_add(count, Relaxed);
+            self.last_loss_ms.store(now_ms, Relaxed);
+        }
+    }
+}
+
+struct BySlot<T>(Box<[OnceLock<Box<[Mutex<T>]>>]>);
+
+impl<T: Default> BySlot<T> {
+    fn new() -> BySlot<T> {
+        BySlot((0..Slot::COUNT / CHUNK_SLOTS).map(|_| OnceLock::new()).collect())
+    }
+
+    fn read<R>(&self, slot: Slot, look: impl FnOnce(&T) -> R) -> R {
+        match self.0[slot.index() / CHUNK_SLOTS].get() {
+            Some(chunk) => look(&lock(&chunk[slot.index() % CHUNK_SLOTS])),
+            None => look(&T::default()),
+        }
+    }
+
+    fn change<R>(&self, slot: Slot, change: impl FnOnce(&mut T) -> R) -> R {
+        let new = || (0..CHUNK_SLOTS).map(|_| Mutex::default()).collect();
+        change(&mut lock(&self.0[slot.index() / CHUNK_SLOTS].get_or_init(new)[slot.index() % CHUNK_SLOTS]))
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.iter().filter(|chunk| chunk.get().is_some()).count() * CHUNK_SLOTS * size_of::<Mutex<T>>()
+    }
+}
+
+impl ChangeFeed {
+    pub(super) fn new(id: FeedId) -> ChangeFeed {
+        let with_slot = |key: Vec<u8>| (key.clone(), Slot::of_key(&key));
+        ChangeFeed {
+            streams: (0..id.parts).map(|part| with_slot(id.stream(part))).collect(),
+            id,
+            outboxes: BySlot::new(),
+            positions: BySlot::new(),
+            waiting: (0..Slot::COUNT / CHUNK_SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            bytes: AtomicUsize::new(0),
+            tally: Tally::default(),
+        }
+    }
+
+    /// Whether a key is one of its streams.
+    #[inline]
+    pub(super) fn has_stream(&self, db: u16, key: &[u8]) -> bool {
+        let part = match key.strip_prefix(&self.id.name[..]).filter(|_| db == self.id.db) {
+            Some([]) => Some(0),
+            Some([b':', digits @ ..]) => crate::text::number::parse_u64(digits),
+            _ => None,
+        };
+        part.and_then(|part| self.streams.get(part as usize)).is_some_and(|(own, _)| own == key)
+    }
+
+    /// The key of the stream that gets the entries of a slot.
+    pub(super) fn stream_for(&self, slot: Slot) -> &[u8] {
+        &self.streams[usize::from(self.id.part_of(slot))].0
+    }
+
+    pub fn read_outbox<R>(&self, slot: Slot, look: impl FnOnce(&Outbox) -> R) -> R {
+        self.outboxes.read(slot, look)
+    }
+
+    pub(super) fn change_outbox<R>(&self, slot: Slot, change: impl FnOnce(&mut Outbox) -> R) -> R {
+        self.outboxes.change(slot, |outbox| {
+            let (bytes, was_waiting) = (outbox.bytes(), outbox.is_waiting());
+            let result = change(outbox);
+            self.bytes.fetch_add(outbox.bytes().wrapping_sub(bytes), Relaxed);
+            if outbox.is_waiting() != was_waiting {
+                self.waiting[slot.index() / CHUNK_SLOTS].fetch_xor(1 << (slot.index() % CHUNK_SLOTS), SeqCst);
+            }
+            result
+        })
+    }
+
+    pub(super) fn drop_outbox(&self, slot: Slot) {
+        if self.read_outbox(slot, Outbox::is_used) {
+            self.change_outbox(slot, std::mem::take);
+        }
+    }
+
+    pub(crate) fn position(&self, source: Slot) -> Position {
+        self.positions.read(source, |position| *position)
+    }
+
+    pub(crate) fn set_position(&self, source: Slot, position: Position) {
+        self.positions.change(source, |own| *own = position);
+    }
+
+    /// The positions of those of its streams whose keys are in a slot.
+    pub(super) fn positions_in(&self, slot: Slot) -> impl Iterator<Item = (Slot, Position)> {
+        let parts = (0..self.id.parts).filter(move |part| self.streams[usize::from(*part)].1 == slot);
+        let all = parts.flat_map(|part| self.id.slots_of(part)).map(|source| (source, self.position(source)));
+        all.filter(|(_, position)| position.number > 0)
+    }
+
+    pub(super) fn drop_positions_in(&self, slot: Slot) {
+        self.positions_in(slot).for_each(|(source, _)| self.set_position(source, Position::default()));
+    }
+
+    /// The slots whose outboxes have something to send, in ascending order.
+    pub fn waiting_slots(&self) -> impl Iterator<Item = Slot> {
+        self.waiting.iter().enumerate().flat_map(|(chunk, bits)| {
+            let rests =
+                std::iter::successors(Some(bits.load(SeqCst)), |bits| Some(bits & bits.wrapping_sub(1)));
+            let lowest =
+                move |bits: u64| Slot::new((chunk * CHUNK_SLOTS) as u16 + bits.trailing_zeros() as u16);
+            rests.take_while(|bits| *bits != 0).filter_map(lowest)
+        })
+    }
+
+    pub fn waiting_bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// With its tables.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.waiting_bytes() + self.outboxes.bytes() + self.positions.bytes()
+    }
+}

@@ -1,0 +1,306 @@
+use super::{Definition, Feeds, Pattern};
+use crate::commands::stream::changes::APPLY;
+use crate::keys::touched::{OTHER_TYPES, Words, filled, tokens};
+use crate::settings::{EvictionPolicy, notify};
+use crate::slot_state::{SlotState, piece};
+use crate::spec::{Command, Handler, flag};
+use crate::testing::Runner;
+use crate::{Feed, Outcome, Rng, Session, Table, Unit};
+use changes::{Batch, Piece, Room};
+use proto::Slot;
+use proto::resp::{Value, arguments, decode};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+static CHANGES: Command =
+    Command { name: "changes", arity: -2, run: Handler::Container, subcommands: &[APPLY], ..Command::BASE };
+
+/// The feeds of a primary, and those of a replica that gets its pieces.
+#[derive(Default)]
+struct Shard {
+    primary: Feeds,
+    replica: Feeds,
+}
+
+impl Feed for Shard {
+    fn is_attached(&self) -> bool {
+        true
+    }
+    fn append(&self, _slot: Option<Slot>, unit: &Unit) -> u64 {
+        for (_, command) in unit.ops() {
+            if let Some(piece) = piece::of_command(&arguments(command).unwrap()) {
+                self.replica.take_piece(piece).unwrap();
+            }
+        }
+        0
+    }
+    fn slot_state(&self) -> SlotState<'_> {
+        SlotState { regions: None, feeds: Some(&self.primary) }
+    }
+}
+
+struct Node {
+    runner: Runner,
+    shard: Arc<Shard>,
+}
+
+fn with_values(name: &str, value_bytes_max: usize) -> Definition {
+    Definition { value_bytes_max, ..Definition::new(name.as_bytes()) }
+}
+
+impl Node {
+    fn new(definitions: &[Definition], buffer_bytes: usize) -> Node {
+        let runner = Runner::with_table(Table::new(crate::commands::all().chain([&CHANGES])));
+        let (mut runner, shard) = (runner.storing_on(&storage::MemDisk::new()), Arc::<Shard>::default());
+        shard.primary.define(definitions.to_vec(), buffer_bytes);
+        runner.engine.feed = shard.clone();
+        Node { runner, shard }
+    }
+
+    fn plain() -> Node {
+        Node::new(&[with_values("feed", 20)], 1 << 20)
+    }
+
+    /// Sends what waits for a feed, as the replica has it, and twice. Returns the reply.
+    fn deliver(&mut self, index: usize) -> String {
+        let feed = self.shard.primary.catalogue().feeds[index].clone();
+        let (copy, mut batch, mut ends) =
+            (self.shard.replica.open(&feed.id), Batch::head(&feed.id, 0), Vec::new());
+        assert_eq!(copy.waiting_bytes(), feed.waiting_bytes());
+        for slot in copy.waiting_slots() {
+            copy.read_outbox(slot, |outbox| {
+                let section = outbox.first_section(slot, &mut Room { bytes: usize::MAX, entries: u64::MAX });
+                section.write(&mut batch);
+                ends.push((slot, section.last.number));
+            });
+        }
+        let (first, rest) = batch.split_at(3);
+        self.runner.run_args(&[b"CHANGES", b"APPLY", &feed.id.name, first, rest]);
+        let reply = self.runner.run_args(&[b"CHANGES", b"APPLY", &feed.id.name, &batch]);
+        ends.iter().for_each(|(slot, _)| assert_eq!(copy.position(*slot), feed.position(*slot)));
+        if !reply.starts_with('-') {
+            self.shard.primary.commit(&self.runner.engine, &feed, &Piece::Delivered(ends));
+        }
+        reply
+    }
+
+    /// The new entries of a feed, each without its database, slot, number and time.
+    fn entries(&mut self, index: usize) -> Vec<String> {
+        assert_eq!(self.deliver(index), "+OK\r\n");
+        let name = self.shard.primary.catalogue().feeds[index].id.name.clone();
+        let (all, _) = decode(&self.runner.answer(&[b"XRANGE", &name, b"-", b"+"]).1).unwrap().unwrap();
+        self.runner.run_args(&[b"DEL", &name]);
+        let text = |word: &Value| String::from_utf8_lossy(word.as_bytes().unwrap()).into_owned();
+        let field = |pair: &[Value]| match &*text(&pair[0]) {
+            "db" | "slot" | "n" | "at" => None,
+            "event" | "key" | "type" | "value" => Some(text(&pair[1])),
+            name => Some(format!("{name}={}", text(&pair[1]))),
+        };
+        let entry = |entry: &Value| {
+            Vec::from_iter(entry.as_list().unwrap()[1].as_list().unwrap().chunks(2).filter_map(field))
+                .join(" ")
+        };
+        all.as_list().unwrap().iter().map(entry).collect()
+    }
+
+    fn told(&mut self, lines: &str) -> String {
+        for line in lines.split("; ") {
+            let reply = self.runner.run(line);
+            assert!(!reply.starts_with('-'), "{line}: {reply}");
+        }
+        self.entries(0).join(", ")
+    }
+
+    fn digests(&self) -> BTreeMap<String, (storage::digest::Digest, Option<i64>)> {
+        let (keyspace, mut all) = (&self.runner.engine.keyspace, BTreeMap::new());
+        for slot in keyspace.occupied(0, Slot::default()) {
+            let mut note = |entry: storage::Entry<'_>| {
+                let digest = storage::digest::Digest::of_value(entry.value(), None, 0);
+                all.insert(String::from_utf8_lossy(entry.key()).into(), (digest, entry.expire_ms()));
+            };
+            let mut cursor = keyspace.lock_wait(slot).db(0).scan(0, &mut note);
+            while cursor != 0 {
+                cursor = keyspace.lock_wait(slot).db(0).scan(cursor, &mut note);
+            }
+        }
+        all
+    }
+}
+
+#[test]
+fn an_entry_shows_what_its_command_has_left() {
+    for (lines, expected) in [
+        ("SET a 1; INCR a; GET a; DEL a; DEL a", "set a string 1, incrby a string 2, del a string 2"),
+        ("MULTI; SET a 1; APPEND a 2; EXEC", "set a string 1, append a string 12"),
+        (r#"EVAL "redis.call('SET','a',1) redis.call('GETDEL','a')" 1 a"#, "set a string 1, del a string 1"),
+        ("HSET h f 1; HSET h g 2; UNLINK h", "hset h hash .f=1, hset h hash .f=1 .g=2, del h hash .f=1 .g=2"),
+        ("HSET h f 1; HDEL h f", "hset h hash .f=1, hdel h none, del h hash"),
+        ("SET a 1; RENAME a {a}b", "set a string 1, rename_from a none, rename_to {a}b string 1"),
+        ("SET a 1; MOVE a 1", "set a string 1, move_from a none"),
+        ("SET a 1; PEXPIREAT a 1", "set a string 1, del a string 1"),
+        ("JSON.SET j $ [1]; JSON.DEL j", "json.set j ReJSON-RL [1], json.del j none, del j ReJSON-RL [1]"),
+        ("RPUSH l 1", "rpush l list omitted=type"),
+        ("SET a 123456789012345678901", "set a string omitted=size"),
+        ("HSET h 1234567890 12345678901", "hset h hash omitted=size"),
+        ("BF.ADD b 1; BF.ADD b 1", "bf.add b MBbloom-- omitted=type"),
+        ("SET a 1; FLUSHDB; FLUSHALL", "set a string 1, flush"),
+        ("SET a 1; SWAPDB 0 1; SWAPDB 0 1; SWAPDB 0 0", "set a string 1, flush, flush"),
+        (
+            "XADD x 1 f v; XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >; XACK x g 1; XACK x g 1",
+            "xadd x stream omitted=type, xgroup-create x stream omitted=type, xgroup-createconsumer x stream omitted=type, xack x stream omitted=type",
+        ),
+        ("XGROUP CREATE feed g 0 MKSTREAM", ""),
+    ] {
+        assert_eq!(Node::plain().told(lines), expected, "{lines}");
+    }
+}
+
+#[test]
+fn a_key_that_expires_or_is_evicted_brings_its_last_value() {
+    let mut node = Node::plain();
+    node.told("SET a 1 PX 10; HSET {a}b f 2; PEXPIRE {a}b 10; SET {a}c 3");
+    node.runner.now_ms += 20;
+    assert_eq!(node.told("BF.ADD a 1"), "expired a string 1, bf.add a MBbloom-- omitted=type");
+    assert_eq!(node.runner.expire_cycle(), 1);
+    node.runner.all(&["DEL a", "XADD feed 1 event spared"]);
+    (node.runner.settings.maxmemory, node.runner.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
+    _ = node.runner.make_room();
+    node.runner.settings.maxmemory = 0;
+    assert_eq!(
+        node.entries(0),
+        ["spared", "expired {a}b hash .f=2", "del a MBbloom-- omitted=type", "evicted {a}c string 3"]
+    );
+}
+
+#[test]
+fn a_value_on_flash_is_not_read_and_a_stream_there_is() {
+    let mut node = Node::plain();
+    node.runner.run("SET a 1234567890123456");
+    node.deliver(0);
+    node.runner.engine.keyspace.chill_all().unwrap();
+    assert_eq!(node.told("DEL a"), "set a string 1234567890123456, del a string omitted=flash");
+}
+
+#[test]
+fn what_a_waiting_client_takes_has_an_entry() {
+    let mut node = Node::new(&[with_values("feed", 0)], 1 << 20);
+    let own = std::mem::replace(&mut node.runner.session, Session::new(7));
+    let _waiter = node.runner.answer(&[b"BLPOP", b"l", b"0"]);
+    node.runner.session = own;
+    assert_eq!(node.told("RPUSH l 1"), "rpush l, lpop l, del l");
+}
+
+#[test]
+fn each_feed_has_its_own_keys_events_and_size() {
+    let patterns = vec![Pattern::new(b"{a}?"), Pattern::new(b"b*")];
+    let narrow = Definition { patterns, classes: notify::NEW | notify::GENERIC, ..with_values("narrow", 1) };
+    let mut node = Node::new(&[with_values("feed", 20), narrow], 1 << 20);
+    assert_eq!(
+        node.told("SET {a}1 12; SET {a}12 1; DEL {a}1"),
+        "set {a}1 string 12, set {a}12 string 1, del {a}1 string 12"
+    );
+    assert_eq!(node.entries(1), ["new {a}1 string omitted=size", "del {a}1 string omitted=size"]);
+    assert_eq!((node.entries(0), node.runner.published()), (vec![], vec![]));
+}
+
+#[test]
+fn a_replayed_write_makes_no_entry() {
+    let mut node = Node::plain();
+    assert_eq!(node.runner.run_as(&mut Session::for_replay(), "SET a 1"), "+OK\r\n");
+    assert_eq!(node.told("INCR a"), "incrby a string 2");
+}
+
+#[test]
+fn a_stuck_feed_tells_its_loss_and_costs_the_others_nothing() {
+    let mut node = Node::new(&[with_values("feed", 20), with_values("stuck", 20)], 1000);
+    node.runner.run("SET stuck 1");
+    for count in 1..=100 {
+        assert_eq!(node.told("INCR a"), format!("incrby a string {count}"));
+    }
+    assert!(node.deliver(1).starts_with("-WRONGTYPE"));
+    assert!((700..=1000).contains(&node.shard.primary.catalogue().waiting_bytes()));
+    node.runner.run("DEL stuck");
+    let entries = node.entries(1);
+    assert_eq!(entries.last(), Some(&format!("gap lost={}", 101 - entries.len())));
+}
+
+#[test]
+fn a_transaction_that_is_larger_than_the_buffer_is_lost_whole() {
+    let mut node = Node::new(&[with_values("feed", 20)], 1000);
+    assert_eq!(
+        node.told(&format!("MULTI; {}EXEC; INCR a", "INCR a; ".repeat(100))),
+        "gap lost=100, incrby a string 101"
+    );
+}
+
+#[test]
+fn entries_that_are_trimmed_unread_are_counted() {
+    let mut node = Node::new(&[Definition { maxlen: 3, ..with_values("feed", 0) }], 1 << 20);
+    node.runner.all(&["XGROUP CREATE feed g 0 MKSTREAM", "INCR a", "INCR a"]);
+    node.deliver(0);
+    node.runner.run("XREADGROUP GROUP g c STREAMS feed >");
+    node.runner.all(&["INCR a"; 8]);
+    assert_eq!(node.entries(0).len(), 3);
+    assert_eq!(node.shard.primary.catalogue().feeds[0].tally.trimmed.load(Relaxed), 5);
+}
+
+#[test]
+fn a_stream_leaves_a_cache_room_for_its_keys() {
+    let mut node = Node::new(&[with_values("feed", 2000)], 1 << 20);
+    (node.runner.settings.maxmemory, node.runner.settings.maxmemory_policy) =
+        (4 << 20, EvictionPolicy::AllKeysLru);
+    for number in 0..6000 {
+        assert_eq!(node.runner.run(&format!("SET {{a}}{number} {number:x>1000}")), "+OK\r\n");
+        assert!(number % 100 != 0 || node.deliver(0) == "+OK\r\n");
+    }
+    assert!(node.runner.engine.keyspace.len(0) > 500);
+}
+
+#[test]
+fn every_key_that_a_command_of_the_table_changes_has_an_entry() {
+    let (mut node, mut changes) = (Node::plain(), 0);
+    let table = Runner::hot().engine.table;
+    let writes = table
+        .specs()
+        .iter()
+        .filter(|spec| spec.has(flag::WRITE | flag::MAY_REPLICATE) && !spec.has(flag::WHOLE_DB));
+    for spec in writes.filter(|spec| matches!(spec.command.run, Handler::Keys(_))) {
+        let mut words = Words { rng: Rng::new(5 + spec.id as u64), options: Vec::new() };
+        tokens(spec.command.args, &mut words.options);
+        let own = OTHER_TYPES.iter().find(|(prefix, _)| spec.full_name.starts_with(prefix));
+        for number in 0..60 {
+            if number % 10 == 0 {
+                node.runner.run("FLUSHALL");
+                node.runner = filled(node.runner, &[], &mut Rng::new(1));
+                own.iter()
+                    .flat_map(|(_, lines)| lines.split("; "))
+                    .for_each(|line| _ = node.runner.run(line));
+                node.entries(0);
+            }
+            let mut line = words.command(spec);
+            let keys =
+                spec.key_positions(&Vec::from_iter(line.iter().map(String::as_bytes))).unwrap_or_default();
+            if let Some(key) =
+                keys.first().and_then(|at| line.get_mut(*at)).filter(|_| own.is_some() && number % 2 == 0)
+            {
+                *key = "own".into();
+            }
+            let before = node.digests();
+            node.runner.session.never_waits = true;
+            assert!(matches!(
+                node.runner.answer(&Vec::from_iter(line.iter().map(String::as_bytes))).0,
+                Outcome::Done
+            ));
+            let (after, entries) = (node.digests(), node.entries(0));
+            for key in before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key)) {
+                let last = entries.iter().rfind(|entry| entry.split(' ').nth(1) == Some(key));
+                let is_gone =
+                    last.map(|entry| entry.starts_with("del ") || entry.split(' ').nth(2) == Some("none"));
+                assert_eq!(is_gone, Some(!after.contains_key(key)), "{line:?} changes {key}: {entries:?}");
+                changes += 1;
+            }
+        }
+    }
+    assert!(changes > 2000, "{changes}");
+}

@@ -1,0 +1,44 @@
+//! Runs CHANGES APPLY for a stream of this node, without a connection.
+
+use super::round::Verdict;
+use crate::env::Env;
+use crate::shared::Shared;
+use crate::shared::batch_state::BatchState;
+use crate::worker::host::CronHost;
+use engine::{Args, Local, Outcome, Session};
+use proto::resp::Reply;
+use std::sync::Arc;
+
+pub(super) struct LocalClient {
+    local: Local,
+    session: Session,
+}
+
+impl LocalClient {
+    pub fn new<E: Env>(shared: &Shared<E>) -> LocalClient {
+        let mut local = Local::new(shared.env.rand(), shared.inboxes[0].clone());
+        // Other keys of the stream's slot can be written meanwhile.
+        local.reserves_keys = true;
+        LocalClient { local, session: Session::new(0) }
+    }
+
+    /// Under the global lock.
+    pub fn run<E: Env>(&mut self, shared: &Arc<Shared<E>>, db: u16, args: Args) -> Verdict {
+        if db >= shared.engine.keyspace.databases() {
+            return Verdict::Failed("ERR DB index is out of range".into());
+        }
+        let (mut host, mut out) = (CronHost { shared, inbox: &shared.inboxes[0] }, Reply::new(false));
+        let (spec, stats) =
+            (shared.engine.table.resolve_replayed(args), &shared.stats[4 * shared.inboxes.len()]);
+        (self.session.db, self.local.ticked) = (db, shared.env.ticks()());
+        let outcome = BatchState::with(shared, |state| {
+            let mut context = state.exec_context(shared, stats, &mut self.local, &mut host, None);
+            engine::execute(&mut context, &mut self.session, &spec, args, None, &mut out)
+        });
+        match (outcome, out.as_bytes().strip_prefix(b"-")) {
+            (Outcome::Done, None) => Verdict::Delivered,
+            (Outcome::Done, Some(error)) => Verdict::Failed(String::from_utf8_lossy(error).trim_end().into()),
+            _ => Verdict::Later,
+        }
+    }
+}

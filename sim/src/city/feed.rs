@@ -1,0 +1,142 @@
+//! A city with a change feed. Counters give the entries 1, 2, 3 and so on, each once, whatever happens to their shards and to those of
+//! the streams. The workload of everything has a consumer of its own.
+
+use super::client::{Answer, Client};
+use super::everything::{Beside, Operation};
+use super::plan::{Durability, Fault, Plan};
+use super::run::Stage;
+use gossip::rng::Rng;
+use proto::Slot;
+use proto::resp::Value;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::time::Duration;
+use turmoil::Sim;
+use workload::Workload;
+use workload::consumer::FeedEntry;
+
+/// Each has a slot of its own.
+const COUNTERS: u64 = 12;
+const WRITERS: u64 = 3;
+/// So that each shard has some, and some move.
+const PARTS: u16 = 8;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Feed {
+    /// Entries are dropped while their stream is away.
+    pub has_small_buffer: bool,
+}
+
+impl Plan {
+    /// The same with a change feed, which lets no slot move key by key.
+    pub fn with_feed(mut self) -> Plan {
+        for (_, fault) in
+            self.faults.iter_mut().filter(|(_, fault)| *fault == Fault::Operate(Operation::MoveKeys))
+        {
+            *fault = Fault::Operate(Operation::Move { after_ms: 1, beside: Beside::Nothing });
+        }
+        let feed = Feed { has_small_buffer: Rng::new(self.seed ^ 0xFEED).chance(250) };
+        Plan { feed: Some(feed), clients: self.clients.min(1), routed: 0, has_searches: false, ..self }
+    }
+
+    pub(super) fn may_lose_entries(&self) -> bool {
+        self.durability == Durability::Async || self.feed.is_some_and(|feed| feed.has_small_buffer)
+    }
+
+    pub(super) fn feed_directives(&self) -> Vec<String> {
+        let Some(feed) = self.feed else { return Vec::new() };
+        let (definition, small) = match self.everything {
+            Some(_) => (workload::consumer::FEED.into(), "64kb"),
+            None => (format!("stream counts match counter:* values 32 maxlen 0 parts {PARTS}"), "1kb"),
+        };
+        let buffer = if feed.has_small_buffer { small } else { "64mb" };
+        ["--change-feeds", &definition, "--change-buffer", buffer].map(String::from).into()
+    }
+}
+
+pub(super) fn start_clients(
+    sim: &mut Sim<'_>,
+    plan: &Plan,
+    ips: &[IpAddr],
+    stage: &Rc<Stage>,
+    workload: Option<Rc<Workload>>,
+) {
+    if let Some(workload) = workload {
+        return sim.client("consumer", async move {
+            workload::consumer::run(&workload).await;
+            Ok(())
+        });
+    }
+    stage.may_lose_counts.set(Some(plan.may_lose_entries()));
+    for writer in 0..WRITERS {
+        let (ips, stage, seed) = (ips.to_vec(), stage.clone(), plan.seed * WRITERS + writer);
+        sim.client(format!("counter-{writer}"), async move {
+            count(ips, &stage, seed).await;
+            Ok(())
+        });
+    }
+}
+
+async fn count(ips: Vec<IpAddr>, stage: &Stage, seed: u64) {
+    let (mut client, mut rng) = (Client::new(ips), Rng::new(seed));
+    while !stage.is_formed.get() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    while !stage.is_over.get() {
+        tokio::time::sleep(Duration::from_millis(3)).await;
+        let key = format!("counter:{}", rng.below(COUNTERS));
+        let (answer, _) = client.keyed(&key, &["INCR", &key], rng.draw()).await;
+        stage.note(&format!("{key}: {answer:?}"));
+    }
+}
+
+/// After the run. A last write of each counter brings the gap for what was lost before it.
+pub(super) async fn judge_all(client: &mut Client, stage: &Stage) {
+    let Some(may_lose) = stage.may_lose_counts.get() else { return };
+    for key in (0..COUNTERS).map(|number| format!("counter:{number}")) {
+        let mut verdict = Err(String::new());
+        let mut is_written = false;
+        for attempt in 0..60 {
+            is_written = is_written || ask(client, &["INCR", &key], attempt).await.is_ok();
+            tokio::time::sleep(Duration::from_millis(100 + attempt * 20)).await;
+            verdict = judge(client, &key, may_lose, attempt).await;
+            if matches!(verdict, Ok(Some(_))) || verdict.as_ref().is_err_and(|why| why.starts_with("entry")) {
+                break;
+            }
+        }
+        match verdict {
+            Ok(Some(entries)) => stage.coverage.borrow_mut().feed_entries += entries,
+            Ok(None) => return stage.fail(format!("feed: the last write of {key} has no entry")),
+            Err(why) => return stage.fail(format!("feed: {key}: {why}")),
+        }
+    }
+}
+
+async fn ask(client: &mut Client, words: &[&str], pick: u64) -> Result<Value, String> {
+    match client.keyed(words[1], words, pick).await.0 {
+        Answer::Reply(value) if !value.is_error() => Ok(value),
+        other => Err(format!("{words:?}: {other:?}")),
+    }
+}
+
+/// Returns the number of a counter's entries. `None`: some are still to come.
+async fn judge(client: &mut Client, key: &str, may_lose: bool, pick: u64) -> Result<Option<u64>, String> {
+    let slot = Slot::of_key(key.as_bytes()).number();
+    let value = ask(client, &["GET", key], pick).await?.as_text().and_then(|text| text.parse().ok());
+    let stream = ask(client, &["XRANGE", &format!("counts:{}", slot % PARTS), "-", "+"], pick).await?;
+    // `None`: a gap of unknown size came last.
+    let (mut last, mut count) = (Some(0), 0);
+    for entry in FeedEntry::all_of(&stream).iter().filter(|entry| entry.number("slot") == Some(slot.into())) {
+        let (id, number, shown) = (&entry.id, entry.number("n"), entry.number("value"));
+        last = match entry.number("lost") {
+            Some(lost) if !may_lose => return Err(format!("entry {id} is a gap of {lost}")),
+            Some(lost) => last.filter(|_| lost >= 0).map(|last| last + lost),
+            None if number == shown && last.is_none_or(|last| number == Some(last + 1)) => number,
+            None => {
+                return Err(format!("entry {id} has n {number:?} and the value {shown:?}, behind {last:?}"));
+            }
+        };
+        count += 1;
+    }
+    Ok((last.is_none() || last == value).then_some(count))
+}

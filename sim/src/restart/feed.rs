@@ -1,0 +1,42 @@
+//! A change feed of the keys that are written all the time: whatever an end has cost, each write that is left has its entry, once.
+
+use super::plan::Plan;
+use crate::city::client::{Answer, Client};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use workload::consumer::FeedEntry;
+
+pub(super) const DIRECTIVES: [&str; 2] =
+    ["--change-feeds", "stream feed match key:* match left match right values 32 maxlen 0"];
+
+/// The workload of everything would swap and flush its stream.
+pub(super) fn is_in(plan: &Plan) -> bool {
+    plan.everything.is_none() && plan.seed.is_multiple_of(2)
+}
+
+/// Nobody has written for some time. Each of these keys has a slot of its own.
+pub(super) async fn check(
+    ip: IpAddr,
+    client: &mut Client,
+    keys: impl Iterator<Item = String>,
+) -> Result<(), String> {
+    let Answer::Reply(stream) = client.ask(ip, &["XRANGE", "feed", "-", "+"]).await else {
+        return Err("feed: its stream cannot be read".into());
+    };
+    let mut last = BTreeMap::<String, (i64, String)>::new();
+    for entry in FeedEntry::all_of(&stream) {
+        let (number, value) = last.entry(entry.text("key")).or_default();
+        (*number, *value) = (*number + 1, entry.text("value"));
+        if entry.number("n") != Some(*number) {
+            return Err(format!("feed: entry {} is not number {number} of its key", entry.id));
+        }
+    }
+    for key in keys {
+        let (answer, told) =
+            (client.ask(ip, &["GET", &key]).await, last.get(&key).map(|(_, value)| &**value));
+        if !matches!(&answer, Answer::Reply(value) if value.as_text() == told) {
+            return Err(format!("feed: {key} is {answer:?}, and its last entry has {told:?}"));
+        }
+    }
+    Ok(())
+}
