@@ -205,7 +205,17 @@ fn list(found: &Json, out: &Output) -> Result<()> {
 }
 
 fn history(found: &Json, out: &Output) {
-    out.set("writes", found["writes"].clone());
+    ["writes", "gaps"].into_iter().for_each(|name| out.set(name, found[name].clone()));
+    for gap in items(&found["gaps"]) {
+        out.warn(format!(
+            "Writes may be missing: the backup has a gap from {} to {}.",
+            time(&gap["from_ms"]),
+            time(&gap["to_ms"])
+        ));
+    }
+    if let Some(damage) = found["damage"].as_str() {
+        out.warn(format!("Writes may be missing. {damage}."));
+    }
     if found["is_cut"] == true {
         out.warn(format!("Only the last {} writes are shown.", items(&found["writes"]).len()));
     }

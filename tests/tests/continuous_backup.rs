@@ -274,7 +274,7 @@ fn a_store_that_is_away_leaves_a_gap_and_holds_up_nobody() {
     std::fs::rename(&logs, &away).and_then(|()| std::fs::write(&logs, "")).unwrap();
     server.signal(libc::SIGCONT);
     waits_for_state(&server, "failing");
-    assert!(server.info("backup_last_error").contains("cannot be written"));
+    eventually("it says why", || server.info("backup_last_error").contains("cannot be written"));
     (0..300).for_each(|number| _ = client.ok(&format!("SET k{number} {}", "v".repeat(1000))));
     eventually("it has a gap", || server.info("backup_gaps") == "1");
     server.freeze();
@@ -287,6 +287,83 @@ fn a_store_that_is_away_leaves_a_gap_and_holds_up_nobody() {
     let before = place.json("fetch", &[&place.path("a"), "--at", &within, "--allow-gaps"]);
     assert_eq!((&before["keys"], &before["at_ms"]), (&1.into(), &windows[0]["to_ms"]));
     assert_eq!(place.json("fetch", &[&place.path("b")])["keys"], 301);
+    assert_eq!(place.json("history", &["early"])["gaps"][0]["from_ms"], windows[0]["to_ms"]);
+}
+
+#[test]
+fn a_place_that_has_lost_objects_gets_a_new_base() {
+    for lost in ["term", "base", "away"] {
+        let place = Place::new();
+        let server = sending(&place, &[]);
+        server.client().ok("SET k 1");
+        place.reaches(server.client(), &[]);
+        // A server looks at its place once a minute, and after a failure.
+        let logs = place.objects("/log/")[0].parent().unwrap().to_owned();
+        let away = logs.with_file_name("away");
+        server.freeze();
+        std::fs::rename(&logs, &away).and_then(|()| std::fs::write(&logs, "")).unwrap();
+        server.signal(libc::SIGCONT);
+        waits_for_state(&server, "failing");
+        server.freeze();
+        std::fs::remove_dir_all(logs.with_file_name(lost))
+            .and_then(|()| std::fs::remove_file(&logs))
+            .unwrap();
+        if away.exists() {
+            std::fs::rename(&away, &logs).unwrap();
+        }
+        server.signal(libc::SIGCONT);
+        eventually_or(lost, || place.objects("/ready/").len() == 2, || server.log());
+        assert!(server.log().contains("the place has lost"));
+        assert_eq!(place.restored(&[]).run("GET k"), "1");
+    }
+}
+
+#[test]
+fn a_detached_replica_changes_no_moment_of_its_primary() {
+    let place = Place::new();
+    let (mut primary, replica) = (sending(&place, &[]), Server::shoal(&place.args(&[])));
+    // It watches the log for three of its intervals.
+    replica.client().ok("CONFIG SET backup-interval-ms 1000");
+    replica.replicate(&primary);
+    waits_for_state(&replica, "ok");
+    run_all(replica.client(), &["REPLICAOF NO ONE", "SET k staging"]);
+    primary.client().ok("SET k production");
+    let moment = place.reaches(primary.client(), &[]);
+    waits_for_state(&replica, "foreign");
+    primary.kill();
+    place.reaches(replica.client(), &[]);
+    assert_eq!(place.restored(&["--restore-at", &moment]).run("GET k"), "production");
+}
+
+#[test]
+fn a_server_without_files_goes_back_to_a_moment_only_once() {
+    let place = Place::new();
+    let mut server = sending(&place, &[]);
+    run_all(server.client(), &["SET old 1", "COPY old copied"]);
+    let moment = place.reaches(server.client(), &[]);
+    assert_eq!(place.json("history", &["old"])["writes"].as_array().unwrap().len(), 1);
+    server.client().ok("SET old wrong");
+    server.shut_down("");
+    server.restart(&place.args(&["--restore-from", &place.url, "--restore-at", &moment]));
+    waits_for_state(&server, "ok");
+    server.client().ok("SET new 2");
+    server.shut_down("");
+    server.start_again();
+    assert_eq!(server.run("MGET old new"), "1 2");
+}
+
+#[test]
+fn the_file_of_a_full_sync_does_not_take_the_place_of_the_backup() {
+    let place = Place::new();
+    let mut primary = sending(&place, &[]);
+    let mut replica = Server::shoal(&place.args(&["--restore-from", &place.url]));
+    replica.replicate(&primary);
+    replica.catch_up(&primary);
+    primary.client().ok("SET later 1");
+    primary.shut_down("");
+    replica.kill();
+    replica.start_again();
+    assert_eq!(replica.run("GET later"), "1");
 }
 
 #[test]

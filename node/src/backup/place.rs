@@ -92,6 +92,14 @@ impl<E: Env> Place<E> {
         Ok(Backup { shards, tables })
     }
 
+    pub async fn has(&self, name: Name) -> Result<bool> {
+        match self.call(move |store| store.find(&name.to_string())).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(failed("An object cannot be looked up", &error)),
+        }
+    }
+
     /// The content of an object, checked.
     pub async fn read(&self, name: Name) -> Result<Vec<u8>> {
         let (keys, name) = (self.keys.clone(), name.to_string());

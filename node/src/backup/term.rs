@@ -77,6 +77,8 @@ pub struct Sender<'a, E: Env> {
     pub awaited_offset: Cell<u64>,
     /// The log has stood still for so long that another may have taken the place.
     pub has_stalled: Notify,
+    /// Objects that it has written, and that the next look at the place is to find there.
+    pub unchecked: RefCell<Vec<Name>>,
     /// It has had a part of the stream to send.
     has_stream: Cell<bool>,
 }
@@ -108,6 +110,7 @@ pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settin
         newest_base,
         awaited_offset: Cell::new(0),
         has_stalled: Notify::new(),
+        unchecked: RefCell::default(),
         has_stream,
     };
     shared.backup.report().wait(if parent.is_some() { Phase::Sending } else { Phase::Starting });
@@ -162,7 +165,7 @@ impl<E: Env> Sender<'_, E> {
 
     /// Ends when the place is not this node's, or no more.
     async fn send(&self, parent: Option<Saved>, identity: &mut Identity) {
-        let (shared, begun) = (self.shared, self.shared.feed.stamp() + 1);
+        let (shared, mut begun) = (self.shared, self.shared.feed.stamp() + 1);
         let access = self.settings.borrow().access.clone();
         let place = self.insist("open", async || Place::open(&shared.env, &access, true).await).await;
         let id = match self.role.cluster {
@@ -191,7 +194,7 @@ impl<E: Env> Sender<'_, E> {
         // The voters have ended the term of a cluster's former primary.
         let may_be_copy = identity.proven != proven && (parent.is_none() || self.role.cluster.is_none());
         if (may_be_copy || parent.is_none())
-            && !self.look_around(&target, may_be_copy, parent.is_some()).await
+            && !self.look_around(&target, may_be_copy, parent.is_some(), &mut begun).await
         {
             identity.is_no_copy = false;
             self.insist("open", async || owner::write(&shared.env, COPY_FILE, access.place.clone()).await)
@@ -216,21 +219,32 @@ impl<E: Env> Sender<'_, E> {
             biased;
             _ = logs::send(self, &target, parent) => {}
             () = bases::send(self, &target) => {}
-            () = self.watch_owner(&target) => {}
+            () = self.watch_place(&target) => {}
             never = self.watch_neighbour(&target) => match never {},
         }
     }
 
     /// Reads what the shard has in the store. False: another process writes there.
-    async fn look_around(&self, target: &Target<E>, may_be_copy: bool, is_promoted: bool) -> bool {
+    /// If one has written for a while, its moments stay as they are: `begun` is moved behind them.
+    async fn look_around(
+        &self,
+        target: &Target<E>,
+        may_be_copy: bool,
+        is_promoted: bool,
+        begun: &mut Stamp,
+    ) -> bool {
         let (shared, prefix) = (self.shared, target.home.to_string());
         let patience = shared.env.now().mono + if is_promoted { RIVAL_PATIENCE } else { Duration::ZERO };
+        let mut had_rival = false;
         loop {
             let names = self.insist("open", async || target.place.names(&prefix).await).await;
             let interval = self.settings.borrow().interval;
             let is_written = async || owner::is_written(&target.place, &prefix, &names, interval).await;
             if !may_be_copy || !self.insist("open", is_written).await {
                 shared.feed.raise_stamp(names.iter().map(|name| name.stamp + 1).max().unwrap_or(0));
+                if had_rival {
+                    *begun = shared.feed.stamp() + 1;
+                }
                 if !is_promoted && names.iter().any(|name| name.kind == Kind::Ready) && may_be_copy {
                     self.note_gap(
                         "this node has started, or was promoted before it had heard how far the backup is",
@@ -242,6 +256,7 @@ impl<E: Env> Sender<'_, E> {
             if shared.env.now().mono >= patience {
                 return false;
             }
+            had_rival = true;
             self.show_foreign("The former primary still writes to the backup's place".into());
         }
     }
@@ -272,6 +287,7 @@ impl<E: Env> Sender<'_, E> {
     pub async fn write(&self, job: &'static str, target: &Target<E>, name: Name, content: Vec<u8>) {
         let object = target.place.seal(name.to_string(), content).await;
         self.insist(job, async || target.place.put(&object).await).await;
+        self.unchecked.borrow_mut().push(name);
         let (mut report, ahead_ms) =
             (self.shared.backup.report(), target.place.clock_ahead_ms().unwrap_or(0));
         if ahead_ms.abs() > SKEW_MS_MAX && report.clock_ahead_ms.abs() <= SKEW_MS_MAX {

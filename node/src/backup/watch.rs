@@ -1,22 +1,52 @@
-//! A term watches its place: that it is still the owner's, and that the other shards write there too.
+//! A term watches its place: that it is still the owner's, that it keeps what it is given, and that the other shards write there too.
 
 use super::term::{OWNER_LOOK, Sender, Target};
 use crate::env::Env;
 use backup::Error;
-use backup::name::Home;
+use backup::name::{Home, Kind, Name};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl<E: Env> Sender<'_, E> {
-    pub async fn watch_owner(&self, target: &Target<E>) {
+    /// Ends when the log cannot go on there.
+    pub async fn watch_place(&self, target: &Target<E>) {
         loop {
             _ = tokio::time::timeout(OWNER_LOOK, self.has_stalled.notified()).await;
             if !self.is_owner(target).await {
                 return self.note_gap("the place has another owner, or was emptied");
             }
+            // The successor of a primary that is cut off may delete its objects.
+            if let Some(lost) = self.lost_object(target).await
+                && self.may_be_serving()
+            {
+                return self.note_gap(&format!("the place has lost {lost}"));
+            }
         }
+    }
+
+    /// One that the newest moment needs, as after a mount was away. Parts of logs and bases are looked for once, the others each time.
+    async fn lost_object(&self, target: &Target<E>) -> Option<Name> {
+        // Retention may delete the others.
+        let is_needed = |name: &Name| {
+            matches!(name.kind, Kind::Begin(_))
+                || self.newest_base.get().is_none_or(|base| name.stamp >= base.stamp)
+        };
+        let mut names = self.unchecked.take();
+        for name in names.iter().copied().filter(is_needed) {
+            if !self.insist("owner", async || target.place.has(name).await).await && is_needed(&name) {
+                return Some(name);
+            }
+        }
+        let last_log = names.iter().copied().rfind(|name| matches!(name.kind, Kind::Log { .. }));
+        names.retain(|name| matches!(name.kind, Kind::Begin(_) | Kind::BaseEnd { .. }) && is_needed(name));
+        self.unchecked.borrow_mut().splice(..0, names.into_iter().chain(last_log));
+        None
+    }
+
+    fn may_be_serving(&self) -> bool {
+        self.role.cluster.is_none() || self.shared.status(self.shared.env.now().mono).has_lease
     }
 
     /// Each shard looks for the objects of the next one. Nodes that have a directory each would otherwise all be content.

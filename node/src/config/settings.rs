@@ -160,7 +160,7 @@ pub struct NodeSettings {
     pub repl_timeout_s: u64,
     pub replica_priority: u64,
     pub diskless_load: DisklessLoad,
-    /// `rdb-del-sync-files`.
+    /// `rdb-del-sync-files`, or `restore-from`, which that old file would turn off.
     pub is_sync_file_removed: bool,
     pub replica_announce_ip: String,
     pub replica_announce_port: u16,
@@ -453,7 +453,7 @@ impl NodeSettings {
                 "flushdb" | "flush-before-load" => DisklessLoad::FlushDb,
                 _ => DisklessLoad::Disabled,
             },
-            is_sync_file_removed: flag("rdb-del-sync-files"),
+            is_sync_file_removed: flag("rdb-del-sync-files") || !config.get("restore-from").is_empty(),
             replica_announce_ip: text("replica-announce-ip"),
             replica_announce_port: int("replica-announce-port") as u16,
             min_replicas_max_lag_s: num("min-replicas-max-lag"),

@@ -1,15 +1,22 @@
 //! `restore-from` at a single server that has no data files. The result becomes its snapshot, which it then loads as any other.
 
 use super::scratch::Scratch;
-use super::{Fetched, PENDING_FILE, Wish, aside, fetch, leaves_it_to_regions, shown_progress, wait_after};
+use super::{
+    Fetched, PENDING_FILE, Place, Wish, aside, fetch, leaves_it_to_regions, shown_progress, wait_after,
+};
 use crate::backup::bases::Temporary;
 use crate::backup::owner::{self, Identity, unusable};
 use crate::env::Env;
 use crate::persist::{PersistInbox, PersistRequest};
 use crate::shared::Shared;
-use backup::{Error, Result, moment};
+use backup::moment::Moment;
+use backup::plan::Backup;
+use backup::{Error, Result, Stamp, moment};
 use regions::Registry;
 use std::sync::Arc;
+
+/// A server that saves nothing notes here the `restore-at` that it has gone back to, and where its backup ended then.
+const RESTORED_FILE: &str = "restored-at";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -72,9 +79,16 @@ async fn restore<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
 }
 
 async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
-    let (wish, env) = (Wish::of(shared).expect("it is set"), &shared.env);
+    let (mut wish, env) = (Wish::of(shared).expect("it is set"), &shared.env);
     let place = wish.open(env).await?;
     let backup = place.survey().await?;
+    let is_repeated = wish.is_own_place() && saves_nothing(shared);
+    if is_repeated && has_gone_on(shared, &place, &backup, wish.moment).await? {
+        tracing::warn!(
+            "restore-at is skipped: this server has gone back to that moment before, and its backup has newer writes. To go back again, remove the file {RESTORED_FILE}"
+        );
+        wish.moment = Moment::End;
+    }
     let plan = wish.plan(&backup)?;
     let inherit = async {
         match wish.is_own_place() {
@@ -91,6 +105,9 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
     let (keys, expired) = parts.iter().fold((0, 0), |sums, part| (sums.0 + part.keys, sums.1 + part.expired));
     let file = merged(env, parts, &wish).await?;
     inherit.await?;
+    if is_repeated && let Moment::At(at) = wish.moment {
+        owner::write(env, RESTORED_FILE, format!("{at} {}", newest_moment(&backup))).await?;
+    }
     owner::write(env, PENDING_FILE, String::new()).await?;
     let (disk, name) = (env.disk(), shared.settings().dbfilename.clone());
     let path = file.path.clone();
@@ -99,6 +116,32 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
         .map_err(|error| unusable(&file.path, &error))?;
     tracing::info!("restore-from: {keys} keys are restored. {expired} more have expired since");
     Ok(Start::Restored)
+}
+
+/// Whether this server was restored to that moment earlier, and has written to the backup since.
+async fn has_gone_on<E: Env>(
+    shared: &Shared<E>,
+    place: &Place<E>,
+    backup: &Backup,
+    moment: Moment,
+) -> Result<bool> {
+    let Some(noted) = owner::read(&shared.env, RESTORED_FILE).await? else { return Ok(false) };
+    let stamps: Vec<Stamp> = noted.split(' ').map_while(|word| word.parse().ok()).collect();
+    let [at, end] = stamps[..] else {
+        return Err(Error::Local(format!("The file {RESTORED_FILE} does not have two moments")));
+    };
+    let id = Identity::default().id(shared).await?;
+    let is_owner = place.owners().await?.last().is_some_and(|owner| owner.id == id);
+    Ok(is_owner && moment == Moment::At(at) && newest_moment(backup) > end)
+}
+
+fn newest_moment(backup: &Backup) -> Stamp {
+    backup.windows().last().map_or(0, |window| window.to)
+}
+
+fn saves_nothing<E: Env>(shared: &Shared<E>) -> bool {
+    let settings = shared.settings();
+    settings.save.is_empty() && !settings.appendonly
 }
 
 /// One file of the shards of a cluster.
@@ -118,7 +161,7 @@ async fn merged<E: Env>(env: &E, mut parts: Vec<Fetched>, wish: &Wish) -> Result
 /// The data are loaded. A server that saves nothing must not find them again at its next start, when the place has newer ones.
 pub(crate) async fn finish<E: Env>(shared: &Shared<E>) -> std::result::Result<(), String> {
     let settings = shared.settings.load_full();
-    if settings.save.is_empty() && !settings.appendonly {
+    if saves_nothing(shared) {
         owner::remove(&shared.env, &settings.dbfilename).await.map_err(|error| error.to_string())?;
     }
     owner::remove(&shared.env, PENDING_FILE).await.map_err(|error| error.to_string())

@@ -245,6 +245,7 @@ async fn restore<E: Env>(
     if at.is_none() && shared.config().get("cluster-share-users-and-functions") == "yes" {
         parts.iter_mut().for_each(|part| part.libraries.clear());
     }
+    let evicted_before = shared.total_counts().evicted.get();
     let sent = send(shared, parts, at.is_some() && topology.owners[0].shard == shard).await;
     sent.map_err(|error| match error.to_string() {
         text if text.contains("SELECT") || text.contains("DB index") => Error::Local(
@@ -252,7 +253,12 @@ async fn restore<E: Env>(
         ),
         text => Error::Local(format!("This node does not take the restored keys: {text}")),
     })?;
-    tracing::info!("restore-from: {keys} keys are restored");
+    match shared.total_counts().evicted.get().saturating_sub(evicted_before) {
+        0 => tracing::info!("restore-from: {keys} keys are restored"),
+        evicted => tracing::warn!(
+            "restore-from: {evicted} of {keys} restored keys were evicted, because maxmemory is too low for all"
+        ),
+    }
     Ok(())
 }
 

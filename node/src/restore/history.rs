@@ -9,6 +9,7 @@ use backup::name::Home;
 use backup::object::read_log;
 use backup::plan::Backup;
 use backup::{Error, Result, Stamp};
+use engine::spec::key::RO;
 use futures_util::TryStreamExt;
 use proto::Slot;
 use std::collections::BTreeSet;
@@ -28,7 +29,7 @@ pub(super) struct Write {
     pub words: Vec<String>,
 }
 
-/// The oldest first, and whether still older ones are left out. Flushes count, and copies by slot moves do not.
+/// The oldest first, and whether still older ones are left out. Flushes and FT.DROPINDEX DD count, and copies by slot moves do not.
 pub(super) async fn of_key<E: Env>(
     place: &Place<E>,
     backup: &Backup,
@@ -60,9 +61,14 @@ pub(super) async fn of_key<E: Env>(
                 if spec.full_name == "select" {
                     db = String::from_utf8_lossy(args[1]).parse().unwrap_or(db);
                 }
-                let is_about_all = matches!(spec.full_name.as_str(), "flushall" | "flushdb" | "swapdb");
-                let has_key =
-                    || spec.key_positions(args).unwrap_or_default().into_iter().any(|at| args[at] == key);
+                let is_about_all = matches!(spec.full_name.as_str(), "flushall" | "flushdb" | "swapdb")
+                    || spec.full_name == "ft.dropindex" && args.len() > 2;
+                let has_key = || {
+                    spec.keys_with_flags(args)
+                        .unwrap_or_default()
+                        .into_iter()
+                        .any(|(at, flags)| args[at] == key && flags & RO == 0)
+                };
                 count += 1;
                 if (is_about_all || has_key()) && backup.serves(home, slot, stamp) {
                     writes.insert(Write {

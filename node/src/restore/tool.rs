@@ -102,7 +102,14 @@ async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Jso
                     .iter()
                     .map(|write| json!({"at_ms": write.stamp, "db": write.db, "command": write.words})),
             );
-            Ok(json!({"writes": writes, "is_cut": is_cut}))
+            let windows = backup.windows();
+            let gaps = windows.windows(2).map(|pair| json!({"from_ms": pair[0].to, "to_ms": pair[1].from}));
+            let damage = backup
+                .shards
+                .values()
+                .find_map(|shard| shard.check_all().err())
+                .map(|error| error.to_string());
+            Ok(json!({"writes": writes, "is_cut": is_cut, "gaps": Vec::from_iter(gaps), "damage": damage}))
         }
         "fetch" => {
             let plan = backup

@@ -7,6 +7,10 @@ pub trait Store: Send + Sync + 'static {
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
     /// `NotFound`: there is no such object.
     fn get(&self, name: &str) -> io::Result<Vec<u8>>;
+    /// Fails with `NotFound` if there is no such object. It need not read it.
+    fn find(&self, name: &str) -> io::Result<()> {
+        self.get(name).map(drop)
+    }
     /// The names of all objects below a prefix that ends with a slash, in any order. `NotFound`: the directory of the place is not there.
     fn list(&self, prefix: &str) -> io::Result<Vec<String>>;
     /// An object that is not there counts as deleted.

@@ -40,6 +40,10 @@ impl Store for Directory {
         fs::read(self.0.join(name))
     }
 
+    fn find(&self, name: &str) -> io::Result<()> {
+        fs::metadata(self.0.join(name)).map(drop)
+    }
+
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
         fs::read_dir(&self.0)?;
         let (mut names, mut open) = (Vec::new(), vec![prefix.to_string()]);

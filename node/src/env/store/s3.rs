@@ -109,6 +109,10 @@ impl Store for S3 {
         self.call(name, |bucket, path| async move { Ok(bucket.get(&path).await?.bytes().await?.into()) })
     }
 
+    fn find(&self, name: &str) -> io::Result<()> {
+        self.call(name, |bucket, path| async move { bucket.head(&path).await.map(drop) })
+    }
+
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
         let list = |bucket: Arc<AmazonS3>, path: Path| async move {
             bucket
