@@ -292,9 +292,16 @@ fn a_store_that_is_away_leaves_a_gap_and_holds_up_nobody() {
 
 #[test]
 fn a_place_that_has_lost_objects_gets_a_new_base() {
-    for lost in ["term", "base", "away"] {
+    for (lost, is_successor) in [("term", false), ("base", false), ("away", false), ("base", true)] {
         let place = Place::new();
-        let server = sending(&place, &[]);
+        let mut server = sending(&place, &[]);
+        if is_successor {
+            let replica = Server::shoal(&place.args(&[]));
+            replica.replicate(&server);
+            waits_for_state(&replica, "ok");
+            std::mem::replace(&mut server, replica).kill();
+            server.client().ok("REPLICAOF NO ONE");
+        }
         server.client().ok("SET k 1");
         place.reaches(server.client(), &[]);
         // A server looks at its place once a minute, and after a failure.

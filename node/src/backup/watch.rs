@@ -3,6 +3,7 @@
 use super::term::{OWNER_LOOK, Sender, Target};
 use crate::env::Env;
 use backup::Error;
+use backup::mark::Base;
 use backup::name::{Home, Kind, Name};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -27,7 +28,10 @@ impl<E: Env> Sender<'_, E> {
     }
 
     /// One that the newest moment needs, as after a mount was away. Parts of logs and bases are looked for once, the others each time.
-    async fn lost_object(&self, target: &Target<E>) -> Option<Name> {
+    async fn lost_object(&self, target: &Target<E>) -> Option<String> {
+        if !self.knows_base(target).await {
+            return Some("the newest base".into());
+        }
         // Retention may delete the others.
         let is_needed = |name: &Name| {
             matches!(name.kind, Kind::Begin(_))
@@ -36,13 +40,33 @@ impl<E: Env> Sender<'_, E> {
         let mut names = self.unchecked.take();
         for name in names.iter().copied().filter(is_needed) {
             if !self.insist("owner", async || target.place.has(name).await).await && is_needed(&name) {
-                return Some(name);
+                return Some(name.to_string());
             }
         }
         let last_log = names.iter().copied().rfind(|name| matches!(name.kind, Kind::Log { .. }));
         names.retain(|name| matches!(name.kind, Kind::Begin(_) | Kind::BaseEnd { .. }) && is_needed(name));
         self.unchecked.borrow_mut().splice(..0, names.into_iter().chain(last_log));
         None
+    }
+
+    /// The name of a base that a former primary has written is found by a listing.
+    async fn knows_base(&self, target: &Target<E>) -> bool {
+        let is_known = || {
+            let is_end = |name: &Name, base: Base| {
+                name.stamp == base.stamp && name.kind == Kind::BaseEnd { offset: base.offset }
+            };
+            self.newest_base
+                .get()
+                .is_none_or(|base| self.unchecked.borrow().iter().any(|name| is_end(name, base)))
+        };
+        if !is_known() {
+            let prefix = format!("{}base/", target.home);
+            let mut names = self.insist("owner", async || target.place.names(&prefix).await).await;
+            let stamp = self.newest_base.get().map(|base| base.stamp);
+            names.retain(|name| Some(name.stamp) == stamp);
+            self.unchecked.borrow_mut().extend(names);
+        }
+        is_known()
     }
 
     fn may_be_serving(&self) -> bool {
