@@ -274,20 +274,16 @@ fn each_missing_rule_of_change_feeds_is_noticed() {
         let coverage = assert_noticed(rule, "feed:", |seed| {
             let plan = Plan::plain(seed).with_feed();
             let fault = |turn: usize| match turn % 2 {
-                0 => Fault::CrashPrimary { shard: turn / 2 % plan.shards, down_ms: 2500 },
+                0 => Fault::CrashAheadOfReplica { shard: turn / 2 % plan.shards, down_ms: 2500 },
                 _ => Fault::CutPrimary { shard: turn / 2 % plan.shards, for_ms: 2500 },
             };
-            let faults = (0..6).map(|turn| (1600, fault(turn))).collect();
-            let feed = Some(Feed { has_small_buffer: rule == "C6" });
-            Plan {
-                durability: Durability::InSync,
-                flash: None,
-                clients: 0,
-                busy_ms_max: 20,
-                faults,
-                feed,
-                ..plan
-            }
+            // With `in-sync` the reply to a batch waits for the replica also without C5.
+            let (durability, faults) = match rule {
+                "C5" => (Durability::Async, vec![(1600, fault(0)), (1600, fault(2))]),
+                _ => (Durability::InSync, (0..6).map(|turn| (1600, fault(turn))).collect()),
+            };
+            let feed = Some(Feed { has_small_buffer: rule == "C6", has_successors: true });
+            Plan { durability, flash: None, clients: 0, busy_ms_max: 20, faults, feed, ..plan }
         });
         assert_ne!(coverage.feed_entries, 0, "{rule}");
     }

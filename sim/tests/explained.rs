@@ -9,7 +9,10 @@ const UNNOTICED_MS: u64 = 5000;
 /// One of these codes names the fault. Empty: it is none, or no node runs that could be asked.
 fn codes_of(fault: Fault) -> &'static [&'static str] {
     match fault {
-        Fault::CrashPrimary { .. } | Fault::CrashReplica { .. } | Fault::Stranger { .. } => &["node-down"],
+        Fault::CrashPrimary { .. }
+        | Fault::CrashAheadOfReplica { .. }
+        | Fault::CrashReplica { .. }
+        | Fault::Stranger { .. } => &["node-down"],
         Fault::CutPrimary { .. } | Fault::Retime { .. } => &["node-down", "no-majority"],
         Fault::Maintain { .. } | Fault::Enlist { .. } => &["node-down", "no-copy", "promise-runs"],
         Fault::Firewall { .. } => &["link-down"],

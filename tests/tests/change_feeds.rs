@@ -85,6 +85,29 @@ fn entries_that_wait_survive_each_kind_of_restart() {
 }
 
 #[test]
+fn a_key_that_has_expired_in_a_snapshot_gives_its_entry() {
+    let mut server =
+        Server::shoal(&["--enable-debug-command", "yes", "--change-feeds", "stream s events x values 9"]);
+    for line in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET a 1 PX 1", "SAVE"] {
+        server.client().ok(line);
+    }
+    server.kill();
+    server.start_again();
+    assert_eq!(entries(&mut server.client(), "s", 1, "event key value"), ["expired a 1"]);
+}
+
+#[test]
+fn explain_names_a_primary_whose_file_lacks_the_feed() {
+    let nodes = [ClusterNode::start_with("", &["--change-feeds", "stream s"]), ClusterNode::start("")];
+    nodes[0].client().ok("CLUSTER ADDSLOTSRANGE 0 8000");
+    nodes[1].client().ok("CLUSTER ADDSLOTSRANGE 8001 16383");
+    nodes[1].meet(&nodes[0]);
+    eventually("a warning", || {
+        nodes[0].client().run("CLUSTER EXPLAIN").contains("have different change-feeds")
+    });
+}
+
+#[test]
 fn a_promoted_replica_sends_what_waited_at_its_primary() {
     for load in ["disabled", "swapdb"] {
         let args = [
@@ -262,11 +285,14 @@ fn the_home_region_tells_of_the_writes_of_all_regions_once() {
         assert_eq!(flat(&region.client().try_call(&["CONFIG", "SET", "region-home", "s eu"]).unwrap()), "OK");
         assert_eq!(set_feeds(&mut region.client(), "stream s values 99"), "OK");
     }
-    for (count, (region, line)) in (1..).zip([(&eu, "HSET h f 1"), (&us, "HSET h g 2"), (&us, "DEL h")]) {
+    for (count, (region, line)) in (1..).zip([(&eu, "HSET h f 1"), (&us, "HSET h g 2 i 3"), (&us, "DEL h")]) {
         region.client().ok(line);
         entries(&mut us.client(), "s", count, "n");
         regions::settle(&[&eu, &us], 1);
     }
     assert_eq!(entries(&mut us.client(), "s", 3, "n event .f .g"), ["1 hset 1", "2 hset 1 2", "3 del 1 2"]);
     waits_for_state(&us, "state=other-region");
+    regions::tool(&eu, &["set", "region-home", "s us"]);
+    us.client().ok("SET h 1");
+    assert_eq!(entries(&mut eu.client(), "s", 5, "event lost")[3..], ["gap -1", "set"]);
 }

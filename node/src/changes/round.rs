@@ -239,10 +239,12 @@ where
         replies.push([connection.any_reply().await?, connection.any_reply().await?]);
     }
     let keeper = connection.reply().await?;
-    let verdict = |replies: [Value; 2]| match replies {
-        [Value::Error(error), Value::Error(_)] | [_, Value::Error(error)] => Verdict::Failed(error),
+    let verdict = |(load, replies): (&Load, [Value; 2])| match replies {
+        // Database 0 needs no right to SELECT.
+        [Value::Error(error), _] if load.feed.id.db != 0 => Verdict::Failed(error),
+        [_, Value::Error(error)] => Verdict::Failed(error),
         [_, receiver] if receiver == keeper => Verdict::Delivered,
         _ => Verdict::Later,
     };
-    Ok(replies.into_iter().map(verdict).collect())
+    Ok(loads.iter().zip(replies).map(verdict).collect())
 }

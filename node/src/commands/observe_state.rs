@@ -98,6 +98,13 @@ fn backup<E: Env>(shared: &Shared<E>, f: &mut Fields) {
 
 /// As in INFO changes.
 fn feeds<E: Env>(shared: &Shared<E>, f: &mut Fields) {
+    // The patterns are for administrators alone.
+    let digest =
+        xxhash_rust::xxh3::xxh3_64(shared.config().get(crate::config::changes::DIRECTIVE).as_bytes());
+    f.text(
+        "feeds_digest",
+        &if shared.changes.feeds.is_on() { format!("{digest:016x}") } else { String::new() },
+    );
     f.list("feeds", &crate::changes::report::all(shared), |out, feed| {
         out.fields(|f| {
             f.text("stream", &feed.stream);

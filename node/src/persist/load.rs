@@ -323,7 +323,8 @@ impl Into {
         Target {
             shared,
             keyspace: self.keyspace(shared),
-            skips_expired: self.rule.skips_expired && !is_shared,
+            // Change feeds tell of keys that have expired while the server was down.
+            skips_expired: self.rule.skips_expired && !is_shared && !shared.changes.feeds.is_on(),
             may_replace: self.rule.may_replace,
             now_ms: self.now_ms,
             is_of_own_store: self.is_of_own_store,

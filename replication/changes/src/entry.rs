@@ -22,6 +22,9 @@ pub fn push_field(out: &mut Vec<u8>, prefix: &[u8], name: &[u8], value: &[u8]) {
 }
 
 impl<'a> Entry<'a> {
+    /// It is not known how many entries are missing.
+    pub const UNKNOWN_GAP: Entry<'static> = Entry { event: b"gap", key: None, fields: b"\x04lost\x02-1" };
+
     pub fn write(&self, out: &mut Vec<u8>) {
         push_bytes(out, self.event);
         push_number(out, self.key.is_some().into());

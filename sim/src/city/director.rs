@@ -79,6 +79,15 @@ impl Director<'_, '_> {
                     self.crash(&[i], down_ms);
                 }
             }
+            Fault::CrashAheadOfReplica { shard, down_ms } => {
+                if let Some((primary, replica)) = self.primary(shard).zip(self.replica(shard)) {
+                    self.sim.partition_oneway(name(primary), name(replica));
+                    self.wait(100);
+                    self.sim.crash(name(primary));
+                    self.sim.repair_oneway(name(primary), name(replica));
+                    self.crash(&[primary], down_ms);
+                }
+            }
             Fault::CrashReplica { shard, down_ms } => {
                 if let Some(i) = self.replica(shard) {
                     self.crash(&[i], down_ms);

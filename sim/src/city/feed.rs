@@ -25,22 +25,31 @@ const PARTS: u16 = 8;
 pub struct Feed {
     /// Entries are dropped while their stream is away.
     pub has_small_buffer: bool,
+    /// Each primary that fails has had its replica until just before. Then `durability async` loses no entries either.
+    pub has_successors: bool,
 }
 
 impl Plan {
     /// The same with a change feed, which lets no slot move key by key.
     pub fn with_feed(mut self) -> Plan {
-        for (_, fault) in
-            self.faults.iter_mut().filter(|(_, fault)| *fault == Fault::Operate(Operation::MoveKeys))
-        {
-            *fault = Fault::Operate(Operation::Move { after_ms: 1, beside: Beside::Nothing });
+        for (_, fault) in &mut self.faults {
+            *fault = match *fault {
+                Fault::Operate(Operation::MoveKeys) => {
+                    Fault::Operate(Operation::Move { after_ms: 1, beside: Beside::Nothing })
+                }
+                Fault::CrashPrimary { shard, down_ms } if self.everything.is_none() => {
+                    Fault::CrashAheadOfReplica { shard, down_ms }
+                }
+                other => other,
+            };
         }
-        let feed = Feed { has_small_buffer: Rng::new(self.seed ^ 0xFEED).chance(250) };
+        let feed = Feed { has_small_buffer: Rng::new(self.seed ^ 0xFEED).chance(250), has_successors: false };
         Plan { feed: Some(feed), clients: self.clients.min(1), routed: 0, has_searches: false, ..self }
     }
 
     pub(super) fn may_lose_entries(&self) -> bool {
-        self.durability == Durability::Async || self.feed.is_some_and(|feed| feed.has_small_buffer)
+        let is_async = self.durability == Durability::Async;
+        self.feed.is_some_and(|feed| feed.has_small_buffer || is_async && !feed.has_successors)
     }
 
     pub(super) fn feed_directives(&self) -> Vec<String> {
@@ -82,9 +91,14 @@ async fn count(ips: Vec<IpAddr>, stage: &Stage, seed: u64) {
     while !stage.is_formed.get() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    let mut counter = rng.below(COUNTERS);
     while !stage.is_over.get() {
+        // One writer seldom takes another counter, so that it goes on while the shard of the stream is away.
+        if !seed.is_multiple_of(WRITERS) || rng.chance(10) {
+            counter = rng.below(COUNTERS);
+        }
         tokio::time::sleep(Duration::from_millis(3)).await;
-        let key = format!("counter:{}", rng.below(COUNTERS));
+        let key = format!("counter:{counter}");
         let (answer, _) = client.keyed(&key, &["INCR", &key], rng.draw()).await;
         stage.note(&format!("{key}: {answer:?}"));
     }

@@ -11,6 +11,8 @@ use workload::Trouble;
 pub enum Fault {
     /// A primary's process dies and is started again; the machine keeps what was written.
     CrashPrimary { shard: usize, down_ms: u64 },
+    /// As `CrashPrimary`, a moment after it was cut off from its replica alone.
+    CrashAheadOfReplica { shard: usize, down_ms: u64 },
     /// A replica's process dies and is started again.
     CrashReplica { shard: usize, down_ms: u64 },
     /// A primary is cut off from all others, and from nobody's clients.

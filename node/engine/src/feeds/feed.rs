@@ -18,6 +18,8 @@ pub struct ChangeFeed {
     positions: BySlot<Position>,
     /// A bit for each outbox that has something to send.
     waiting: Box<[AtomicU64]>,
+    /// The slot's last change was left to the stream's home region.
+    left_abroad: BySlot<bool>,
     /// In all outboxes.
     bytes: AtomicUsize,
     pub tally: Tally,
@@ -80,6 +82,7 @@ impl ChangeFeed {
             id,
             outboxes: BySlot::new(),
             positions: BySlot::new(),
+            left_abroad: BySlot::new(),
             waiting: (0..Slot::COUNT / CHUNK_SLOTS).map(|_| AtomicU64::new(0)).collect(),
             bytes: AtomicUsize::new(0),
             tally: Tally::default(),
@@ -124,6 +127,15 @@ impl ChangeFeed {
         }
     }
 
+    /// Notes whether a change of a locked slot is left to another region. Returns whether the one before was.
+    pub(super) fn replace_left_abroad(&self, slot: Slot, is_left: bool) -> bool {
+        let was_left = self.left_abroad.read(slot, |is_left| *is_left);
+        if was_left != is_left {
+            self.left_abroad.change(slot, |own| *own = is_left);
+        }
+        was_left
+    }
+
     pub(crate) fn position(&self, source: Slot) -> Position {
         self.positions.read(source, |position| *position)
     }
@@ -160,6 +172,6 @@ impl ChangeFeed {
 
     /// With its tables.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.waiting_bytes() + self.outboxes.bytes() + self.positions.bytes()
+        self.waiting_bytes() + self.outboxes.bytes() + self.positions.bytes() + self.left_abroad.bytes()
     }
 }

@@ -8,9 +8,9 @@ use super::state::{Catalogue, Feeds};
 use super::value::{self, Copied};
 use crate::settings::notify;
 use crate::{Engine, Unit};
-use changes::{Entry, push_field};
+use changes::Entry;
 use proto::Slot;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use storage::{Kind, ValueRef};
@@ -130,15 +130,8 @@ impl Notes {
         }
     }
 
-    /// A key may be about to go. The next event that says so brings the value that it has now.
-    pub fn note_last_value(
-        &mut self,
-        feeds: &Feeds,
-        db: u16,
-        key: &[u8],
-        values: &mut dyn Values,
-        now_ms: i64,
-    ) {
+    /// A key may be about to go. The next event that says so brings the value that it has now, also the fields that have expired.
+    pub fn note_last_value(&mut self, feeds: &Feeds, db: u16, key: &[u8], values: &mut dyn Values) {
         let set = self.covering(feeds, db, key);
         if set == 0 {
             return;
@@ -151,7 +144,7 @@ impl Notes {
         ) {
             0 => Some(Copied::default()),
             _ if self.values.len() > pending::bytes_max(&self.catalogue) => None,
-            bytes_max => Some(value::copy(Some(value), bytes_max, now_ms, &mut self.values)),
+            bytes_max => Some(value::copy(Some(value), bytes_max, i64::MIN, &mut self.values)),
         };
         self.add(db, key, set, What::Had(copied));
     }
@@ -164,6 +157,19 @@ impl Notes {
             What::Had(_) => false,
         };
         self.list.extract_if(first.., is_dropped).for_each(drop);
+    }
+
+    /// The notes from this number on are the steps by which a key was merged. Leaves each event once, and none from before a removal that
+    /// the key has outlived.
+    pub fn join_steps(&mut self, first: usize, is_there: bool) {
+        let is_gone = |note: &Note| matches!(note.what, What::Event(_, name) if is_removal(name));
+        if let Some(last) = self.list[first..].iter().rposition(is_gone).filter(|_| is_there) {
+            self.list[first + last].what = What::Touched;
+            self.list.drain(first..first + last);
+        }
+        let mut seen = BTreeSet::new();
+        let is_repeated = |note: &mut Note| matches!(note.what, What::Event(_, name) if !seen.insert(name));
+        self.list.extract_if(first.., is_repeated).for_each(drop);
     }
 
     /// All keys of a slot in a database are gone, or are others.
@@ -179,9 +185,7 @@ impl Notes {
 
     /// The keys of a slot change in ways that have no entries.
     pub fn note_gap(&mut self, feeds: &Feeds, db: u16, slot: Slot) {
-        let mut fields = Vec::new();
-        push_field(&mut fields, b"", b"lost", b"-1");
-        self.add_for_slot(feeds, db, slot, u32::MAX, Entry { event: b"gap", key: None, fields: &fields });
+        self.add_for_slot(feeds, db, slot, u32::MAX, Entry::UNKNOWN_GAP);
     }
 
     fn add_for_slot(&mut self, feeds: &Feeds, db: u16, slot: Slot, classes: u32, entry: Entry<'_>) {

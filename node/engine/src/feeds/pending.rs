@@ -71,16 +71,22 @@ impl Pending {
         list.sort_by_key(|item| item.outbox);
         for items in list.chunk_by(|a, b| a.outbox == b.outbox) {
             let (feed, slot): (&ChangeFeed, _) = (&catalogue.feeds[items[0].outbox.0], items[0].outbox.1);
-            if is_abroad(feed.stream_for(slot)) {
+            let is_left = is_abroad(feed.stream_for(slot));
+            let was_left = feed.replace_left_abroad(slot, is_left);
+            if is_left {
                 continue;
             }
+            // The home has changed, and the former one may not have told of all.
+            if was_left {
+                Entry::UNKNOWN_GAP.write(entries);
+            }
+            let count = items.len() as u64 + u64::from(was_left);
             items
                 .iter()
                 .filter_map(|item| item.entry.clone())
                 .for_each(|at| entries.extend_from_slice(&bytes[at]));
             feed.change_outbox(slot, |outbox| {
-                let group =
-                    outbox.next_group(catalogue.version, now_ms.max(0) as u64, items.len() as u64, entries);
+                let group = outbox.next_group(catalogue.version, now_ms.max(0) as u64, count, entries);
                 group.write(groups);
                 if items.iter().any(|item| item.entry.is_none()) || !catalogue.has_room(feed, groups.len()) {
                     feed.tally.count_loss(&feed.tally.lost, group.count, now_ms);

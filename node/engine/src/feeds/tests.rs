@@ -135,7 +135,7 @@ fn an_entry_shows_what_its_command_has_left() {
         ("MULTI; SET a 1; APPEND a 2; EXEC", "set a string 1, append a string 12"),
         (r#"EVAL "redis.call('SET','a',1) redis.call('GETDEL','a')" 1 a"#, "set a string 1, del a string 1"),
         ("HSET h f 1; HSET h g 2; UNLINK h", "hset h hash .f=1, hset h hash .f=1 .g=2, del h hash .f=1 .g=2"),
-        ("HSET h f 1; HDEL h f", "hset h hash .f=1, hdel h none, del h hash"),
+        ("HSET h f 1; HDEL h f", "hset h hash .f=1, hdel h none, del h hash .f=1"),
         ("SET a 1; RENAME a {a}b", "set a string 1, rename_from a none, rename_to {a}b string 1"),
         ("SET a 1; MOVE a 1", "set a string 1, move_from a none"),
         ("SET a 1; PEXPIREAT a 1", "set a string 1, del a string 1"),
@@ -171,6 +171,29 @@ fn a_key_that_expires_or_is_evicted_brings_its_last_value() {
         node.entries(0),
         ["spared", "expired {a}b hash .f=2", "del a MBbloom-- omitted=type", "evicted {a}c string 3"]
     );
+}
+
+#[test]
+fn a_key_that_is_replaced_after_its_time_has_expired_first() {
+    for line in ["SET a 2", "SET a 2 KEEPTTL", "SETEX a 9 2", "MSET a 2", "RENAME {a}b a", "BITOP OR a {a}b"]
+    {
+        let mut node = Node::plain();
+        node.told("SET a 1 PX 10; SET {a}b 2");
+        node.runner.settings.notify_keyspace_events = notify::KEYEVENT | notify::EXPIRED;
+        node.runner.now_ms += 20;
+        let told = node.told(line);
+        assert!(told.starts_with("expired a string 1, ") && told.ends_with(" a string 2"), "{line}: {told}");
+        assert_eq!(node.runner.published(), ["__keyevent@0__:expired a"], "{line}");
+    }
+}
+
+#[test]
+fn a_hash_whose_last_fields_expire_brings_them() {
+    let mut node = Node::plain();
+    node.told("HSET h f 1; HPEXPIRE h 10 FIELDS 1 f");
+    node.runner.now_ms += 20;
+    node.runner.expire_cycle();
+    assert_eq!(node.entries(0), ["hexpired h none", "del h hash .f=1"]);
 }
 
 #[test]

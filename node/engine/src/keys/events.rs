@@ -57,6 +57,11 @@ impl Keys<'_> {
         EventCount { for_subscribers: self.effects.events.len(), for_feeds: self.effects.feed_notes.count() }
     }
 
+    /// The events since `first` are the steps by which a key was merged. An entry of a feed has the whole value, so it needs few of them.
+    pub(crate) fn join_merge_steps(&mut self, first: EventCount, is_there: bool) {
+        self.effects.feed_notes.join_steps(first.for_feeds, is_there);
+    }
+
     /// Gives the events since `first` other names. `None` drops one.
     pub(crate) fn rename_events(
         &mut self,

@@ -30,7 +30,7 @@ impl Keys<'_> {
     pub(crate) fn note_last_value(&mut self, key: &[u8]) {
         if let Some(feeds) = self.feeds.filter(|feeds| feeds.may_cover(key)) {
             let values = &mut (&*self.engine.keyspace, &mut self.locks);
-            self.effects.feed_notes.note_last_value(feeds, self.db, key, values, self.now_ms);
+            self.effects.feed_notes.note_last_value(feeds, self.db, key, values);
             self.heed_notes();
         }
     }

@@ -748,6 +748,10 @@ impl<'g> Keys<'g> {
         key: &[u8],
         f: impl FnOnce(&mut C) -> R,
     ) -> Result<Option<R>, Error> {
+        if C::KIND == Kind::Hash {
+            // It may lose its last fields.
+            self.note_last_value(key);
+        }
         let Some(mut entry) = self.write(key)? else { return Ok(None) };
         let (result, is_empty) = change(&mut entry, f)?;
         drop(entry);
@@ -887,15 +891,29 @@ impl<'g> Keys<'g> {
     /// Tells subscribers of a key that is about to get a value of this type, whatever it had.
     #[inline]
     fn note_stored(&mut self, key: &[u8], kind: impl FnOnce() -> Kind) {
-        if self.event_classes & (notify::NEW | notify::OVERWRITTEN | notify::TYPE_CHANGED) != 0 {
+        const CLASSES: u32 = notify::NEW | notify::OVERWRITTEN | notify::TYPE_CHANGED | notify::EXPIRED;
+        if self.event_classes & CLASSES != 0
+            && (self.settings.notify_keyspace_events & CLASSES != 0
+                || self.feeds.is_some_and(|feeds| feeds.may_cover(key)))
+        {
             self.tell_stored(key, kind());
         }
     }
     #[inline(never)]
     fn tell_stored(&mut self, key: &[u8], kind: Kind) {
-        match self.peek(key).map(|old| old.kind()) {
-            None => self.event(key, notify::NEW, "new"),
-            old => self.overwritten(key, old, kind),
+        let at = self.place(key);
+        // It needs no DEL, which could come behind what the command has replayed already.
+        let is_expired = self.may_be_due(at) && self.presence(key) == Presence::Expired;
+        if is_expired {
+            self.note_last_value(key);
+            self.stats.expired.add(1);
+            self.event(key, notify::EXPIRED, "expired");
+        }
+        if self.event_classes & (notify::NEW | notify::OVERWRITTEN | notify::TYPE_CHANGED) != 0 {
+            match self.stored_at(key, at).filter(|_| !is_expired).map(|old| old.kind()) {
+                None => self.event(key, notify::NEW, "new"),
+                old => self.overwritten(key, old, kind),
+            }
         }
     }
     /// Tells subscribers that a value has taken the place of another, if there was one.

@@ -109,7 +109,7 @@ pub fn take_migrated(
 ) -> Taken {
     let Some(feeds) = engine.feed.slot_state().feeds else { return take(engine, guard, db, keys) };
     let (mut notes, mut unit) = (Notes::default(), Unit::default());
-    keys.iter().for_each(|key| notes.note_last_value(feeds, db, key, &mut (engine, &*guard), now_ms));
+    keys.iter().for_each(|key| notes.note_last_value(feeds, db, key, &mut (engine, &*guard)));
     let taken = remove(engine, guard, db, keys, &mut unit);
     taken.iter().for_each(|(key, _)| notes.note(feeds, db, key, Some((notify::GENERIC, "del"))));
     notes.end_command("migrate", &mut (engine, &*guard), now_ms);

@@ -140,7 +140,8 @@ impl Values for Target<'_, '_> {
     fn end_merge(&mut self, key: &[u8], cause: Cause) {
         let Change { keys, before, .. } = self.0.get_mut();
         let Some((first, was_there)) = before.take() else { return };
-        match (cause, was_there, keys.stored(key).is_some()) {
+        let is_there = keys.stored(key).is_some();
+        match (cause, was_there, is_there) {
             (_, false, false) => keys.rename_events(first, |_| None),
             (Cause::Expired | Cause::Deleted, true, false) => {
                 keys.rename_events(first, |_| None);
@@ -164,6 +165,7 @@ impl Values for Target<'_, '_> {
             }),
             _ => {}
         }
+        keys.join_merge_steps(first, is_there);
     }
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         rule_of_kind(kind).expect("it was checked").set(self.0.get_mut(), key, name, value);

@@ -42,7 +42,8 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
 
 /// As [`take_up`], before the data are loaded. `appendonly` says from which file.
 pub(in crate::cluster) fn take_up_before_loading<E: Env>(shared: &Shared<E>, topology: &Topology) {
-    if let Some(next) = with_values(shared, decided(topology).filter(|(name, _)| is_about_data(name))) {
+    let is_needed = |name: &str| is_about_data(name) || name == crate::config::changes::DIRECTIVE;
+    if let Some(next) = with_values(shared, decided(topology).filter(|(name, _)| is_needed(name))) {
         shared.publish_config(&next);
         *shared.config() = next;
     }

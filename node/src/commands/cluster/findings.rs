@@ -46,7 +46,19 @@ pub(super) async fn of_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -
         let feeds = field(state, "feeds").and_then(Value::as_list).unwrap_or_default();
         findings.extend(feeds.iter().flat_map(|feed| of_feed(address, feed)));
     }
+    findings.extend(different_feeds(&states));
     findings
+}
+
+/// Feeds that stand only in files need not be the same at all nodes.
+fn different_feeds(states: &[(String, Value)]) -> Option<Finding> {
+    let (first, own) = states.first()?;
+    let (other, _) =
+        states.iter().find(|(_, state)| text(state, "feeds_digest") != text(own, "feeds_digest"))?;
+    let text = format!(
+        "{first} and {other} have different change-feeds, so some writes have no entries. CONFIG SET change-feeds sets it at all nodes."
+    );
+    Some(finding(Severity::Warning, "feeds-differ", "cluster", text))
 }
 
 fn of_feed(address: &str, feed: &Value) -> Vec<Finding> {

@@ -139,10 +139,11 @@ impl Receiver<'_, '_, '_> {
             }
             Arrival::Gap(_) if self.feeds.lacks_rule("C6") => Ok(0),
             Arrival::Gap(lost) => {
-                let (lost, mut fields) =
-                    (lost.map_or_else(|| "-1".into(), |lost| lost.to_string()), Vec::new());
-                changes::push_field(&mut fields, b"", b"lost", lost.as_bytes());
-                let gap = Entry { event: b"gap", key: None, fields: &fields };
+                let (mut gap, mut fields) = (Entry::UNKNOWN_GAP, Vec::new());
+                if let Some(lost) = lost {
+                    changes::push_field(&mut fields, b"", b"lost", lost.to_string().as_bytes());
+                    gap.fields = &fields;
+                }
                 self.add_entry(slot, None, self.cx.keys.now_ms.max(0) as u64, gap).map(|()| 0)
             }
         }
