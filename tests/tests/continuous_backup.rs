@@ -605,9 +605,12 @@ fn a_rolling_restart_keeps_the_window() {
     }
     tool.join().unwrap();
     nodes[0].client().ok("SET after 2");
+    // Each replica was an empty shard for a moment when it joined, and may have a base of that.
+    let bases = format!("{}/base/", nodes[0].client().run("CLUSTER MYSHARDID"));
     nodes[0].server.shut_down("");
     let list = place.json("list", &[]);
-    assert_eq!((list["windows"].as_array().unwrap().len(), place.objects("/end").len()), (1, 1), "{list}");
+    let ends = place.objects(&bases).iter().filter(|path| path.ends_with("end")).count();
+    assert_eq!((list["windows"].as_array().unwrap().len(), ends), (1, 1), "{list}");
     assert_eq!(place.restored(&["--restore-at", "end"]).run("MGET before after"), "1 2");
 }
 
