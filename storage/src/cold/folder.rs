@@ -4,8 +4,10 @@ use super::log::{LIST, List, number_in_name};
 use crate::disk::Disk;
 use std::io;
 
+#[doc(hidden)]
 pub const LOCK: &str = "lock";
 /// The folder of a second store, in which a backup is replayed.
+#[doc(hidden)]
 pub const RESTORE_FOLDER: &str = "restore";
 
 /// Takes a folder for a store and removes what one left there earlier, but for the files in the list that is returned. The lock keeps

@@ -17,6 +17,7 @@ mod read_ahead;
 mod record;
 mod sled;
 
+#[doc(hidden)]
 pub use folder::{LOCK, RESTORE_FOLDER};
 pub use hold::Hold;
 pub use keeper::{Keeper, Kept, Named};

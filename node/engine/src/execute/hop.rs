@@ -144,7 +144,9 @@ pub(super) fn run(
             let held = session.multi.as_mut().filter(|multi| multi.hold.is_some());
             let pinned = held.and_then(|multi| Some((multi, context.engine.feed.pin_stamp()?)));
             out.int(pinned.as_ref().map_or(0, |(_, (stamp, _))| *stamp as i64));
-            pinned.into_iter().for_each(|(multi, (_, pin))| multi.pin = Some(pin));
+            pinned
+                .into_iter()
+                .for_each(|(multi, (_, pin))| multi.pin = Some(std::panic::AssertUnwindSafe(pin)));
             return Ok(Outcome::Done);
         }
         (b"LABEL", [stamp]) => {

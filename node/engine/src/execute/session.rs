@@ -429,8 +429,8 @@ pub struct Multi {
     pub hold: Option<(storage::Hold, Mono)>,
     /// The wall clock when the hold was taken.
     pub(super) held_at_ms: i64,
-    /// Keeps the backup from closing the stamp at which the hold was taken (B5).
-    pub(super) pin: Option<Box<dyn Send + Sync>>,
+    /// Keeps the backup from closing the stamp at which the hold was taken (B5). It is only ever dropped.
+    pub(super) pin: Option<std::panic::AssertUnwindSafe<Box<dyn Send + Sync>>>,
     /// Says at which stamp all parts of the transaction count (B4).
     pub(super) label: Option<Vec<u8>>,
     /// The commands are a router's own.
