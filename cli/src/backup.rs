@@ -108,7 +108,7 @@ pub(crate) fn run(words: &[String], mode: Mode) -> Result<()> {
     let result = match &args.command {
         Sub::List { place } => ask("list", place, json!({})).and_then(|found| list(&found, &out)),
         Sub::History { place, key } => {
-            ask("history", place, json!({"key": key.as_bytes()})).map(|found| history(&found, &out))
+            ask("history", place, json!({"key": key.as_bytes()})).and_then(|found| history(&found, &out))
         }
         Sub::Verify { place, flash } => {
             ask("verify", place, with_flash(flash)).map(|found| verified(&found, &out))
@@ -204,7 +204,7 @@ fn list(found: &Json, out: &Output) -> Result<()> {
     found["damage"].as_str().map_or(Ok(()), |damage| Err(AdminError::Refused(damage.into())))
 }
 
-fn history(found: &Json, out: &Output) {
+fn history(found: &Json, out: &Output) -> Result<()> {
     ["writes", "gaps"].into_iter().for_each(|name| out.set(name, found[name].clone()));
     for gap in items(&found["gaps"]) {
         out.warn(format!(
@@ -212,9 +212,6 @@ fn history(found: &Json, out: &Output) {
             time(&gap["from_ms"]),
             time(&gap["to_ms"])
         ));
-    }
-    if let Some(damage) = found["damage"].as_str() {
-        out.warn(format!("Writes may be missing. {damage}."));
     }
     if found["is_cut"] == true {
         out.warn(format!("Only the last {} writes are shown.", items(&found["writes"]).len()));
@@ -226,9 +223,13 @@ fn history(found: &Json, out: &Output) {
         let words = Vec::from_iter(items(&write["command"]).iter().filter_map(Json::as_str).map(quoted));
         out.say(format!("{} [{}] {}", time(&write["at_ms"]), write["db"], words.join(" ")));
     }
+    if let Some(damage) = found["damage"].as_str() {
+        return Err(AdminError::Refused(format!("Writes may be missing. {damage}")));
+    }
     if items(&found["writes"]).is_empty() {
         out.say("The log has no write of this key. It may have been written before the oldest base.");
     }
+    Ok(())
 }
 
 fn verified(found: &Json, out: &Output) {

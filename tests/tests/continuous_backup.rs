@@ -209,6 +209,9 @@ fn a_damaged_missing_or_foreign_object_fails_the_restore() {
         }
         std::fs::remove_file(object).unwrap();
         assert!(fetch_fails(&key).contains("is missing") && place.fails("verify", &key).contains("missing"));
+        if logs.contains(object) {
+            assert!(place.fails("history", &[&["a"], &key[..]].concat()).contains("Writes may be missing"));
+        }
         let (_, log) = Server::stopped().restart_to_fail(&[
             "--restore-from",
             &place.url,
@@ -323,6 +326,41 @@ fn a_place_that_has_lost_objects_gets_a_new_base() {
         assert!(server.log().contains("the place has lost"));
         assert_eq!(place.restored(&[]).run("GET k"), "1");
     }
+}
+
+#[test]
+fn a_loss_that_is_seen_without_a_lease_is_not_forgotten() {
+    let place = Place::new();
+    let nodes = Cluster::new().shards(3).args(&place.args(&[])).start();
+    let (server, shard) = (&nodes[0].server, nodes[0].client().run("CLUSTER MYSHARDID"));
+    nodes[0].client().ok("SET b 1");
+    place.reaches(nodes[0].client(), &[]);
+    let logs = place.objects(&format!("{shard}/log/"))[0].parent().unwrap().to_owned();
+    server.freeze();
+    std::fs::remove_dir_all(&logs).and_then(|()| std::fs::write(&logs, "")).unwrap();
+    server.signal(libc::SIGCONT);
+    eventually("no log is written", || server.log().contains("An object cannot be written"));
+    nodes[1..].iter().for_each(|node| node.server.freeze());
+    nodes[0].waits_for("cluster_state", "fail");
+    std::fs::remove_file(&logs).unwrap();
+    eventually("a log is written", || !place.objects(&format!("{shard}/log/")).is_empty());
+    nodes[1..].iter().for_each(|node| node.server.signal(libc::SIGCONT));
+    eventually_or("a new base", || place.objects(&format!("{shard}/ready/")).len() == 2, || server.log());
+    place.reaches(nodes[0].client(), &[]);
+    assert_eq!(place.restored(&[]).run("GET b"), "1");
+}
+
+#[test]
+fn the_history_of_a_key_has_an_index_that_was_dropped_with_its_documents() {
+    let place = Place::new();
+    let server = sending(&place, &[]);
+    run_all(
+        server.client(),
+        &["FT.CREATE names SCHEMA name TEXT", "HSET k name anna", "FT.DROPINDEX names DD"],
+    );
+    place.reaches(server.client(), &[]);
+    let shown = text(&place.tool("history", &["k"]));
+    assert!(shown.contains("HSET k name anna") && shown.contains("FT.DROPINDEX names DD"), "{shown}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use backup::plan::Backup;
 use backup::slots::SlotTable;
 use backup::store::Store;
 use backup::{Error, Result};
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use std::io;
 use std::sync::Arc;
 
@@ -72,8 +72,7 @@ impl<E: Env> Place<E> {
     pub async fn survey(&self) -> Result<Backup> {
         for _ in 1..SURVEYS_MAX {
             match self.survey_once().await {
-                Ok(backup) if backup.shards.values().any(|shard| shard.check_all().is_err()) => {}
-                Err(Error::Damaged(_)) => {}
+                Ok(backup) if backup.check_all().is_err() => {}
                 result => return result,
             }
         }
@@ -82,14 +81,23 @@ impl<E: Env> Place<E> {
 
     async fn survey_once(&self) -> Result<Backup> {
         let shards = Catalogue::of_all(self.names(name::ROOT).await?);
-        let table = |(name, content): (Name, Vec<u8>)| {
-            let table = SlotTable::parse(&content)
-                .ok_or_else(|| Error::Damaged(format!("{name} is no table of slots")));
-            std::future::ready(table.map(|table| (name, table)))
-        };
-        let tables =
-            self.read_all(Backup::slot_objects(&shards), READS_MAX).and_then(table).try_collect().await?;
-        Ok(Backup { shards, tables })
+        let reads = stream::iter(Backup::slot_objects(&shards))
+            .map(|name| async move { (name, self.table(name).await) });
+        let mut reads = std::pin::pin!(reads.buffered(READS_MAX));
+        let mut backup = Backup { shards, ..Backup::default() };
+        while let Some((name, table)) = reads.next().await {
+            match table {
+                Ok(table) => _ = backup.tables.insert(name, table),
+                Err(why @ Error::Damaged(_)) => _ = backup.damaged_tables.insert(name, why),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(backup)
+    }
+
+    async fn table(&self, name: Name) -> Result<SlotTable> {
+        SlotTable::parse(&self.read(name).await?)
+            .ok_or_else(|| Error::Damaged(format!("{name} is no table of slots")))
     }
 
     pub async fn has(&self, name: Name) -> Result<bool> {
@@ -201,7 +209,7 @@ mod tests {
             [log(7, 9), Kind::Slots { offset: 0 }].map(|more| [&whole[..], &[more]].concat());
         let found = survey(vec![with_hole, with_deleted.clone(), whole]).await.unwrap();
         assert_eq!(Vec::from_iter(found.shards.values().map(|shard| shard.names().count())), [3]);
-        let lasting = survey(vec![with_deleted; SURVEYS_MAX]).await;
+        let lasting = survey(vec![with_deleted; SURVEYS_MAX]).await.unwrap().check_all();
         assert!(lasting.is_err_and(|error| error.to_string().contains("is missing")));
     }
 }

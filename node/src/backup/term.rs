@@ -90,6 +90,14 @@ pub struct Target<E> {
     pub home: Home,
 }
 
+/// Another process that writes the shard's log.
+enum Rival {
+    None,
+    /// It has written for a while after this node became a primary.
+    Stopped,
+    Writing,
+}
+
 /// Returns when the term has ended.
 pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settings, identity: &mut Identity) {
     let term = Term(if shared.env.lacks_rule("B7") { 0 } else { shared.env.rand() });
@@ -193,13 +201,20 @@ impl<E: Env> Sender<'_, E> {
         let proven = Some((access.place.clone(), owner));
         // The voters have ended the term of a cluster's former primary.
         let may_be_copy = identity.proven != proven && (parent.is_none() || self.role.cluster.is_none());
-        if (may_be_copy || parent.is_none())
-            && !self.look_around(&target, may_be_copy, parent.is_some(), &mut begun).await
-        {
-            identity.is_no_copy = false;
-            self.insist("open", async || owner::write(&shared.env, COPY_FILE, access.place.clone()).await)
-                .await;
-            return self.stay_out_as_copy().await;
+        if may_be_copy || parent.is_none() {
+            match self.look_around(&target, may_be_copy, parent.is_some()).await {
+                Rival::None => {}
+                // Its moments stay as they are.
+                Rival::Stopped => begun = shared.feed.stamp() + 1,
+                Rival::Writing => {
+                    identity.is_no_copy = false;
+                    self.insist("open", async || {
+                        owner::write(&shared.env, COPY_FILE, access.place.clone()).await
+                    })
+                    .await;
+                    return self.stay_out_as_copy().await;
+                }
+            }
         }
         identity.proven = proven;
         let fork = parent.map(|parent| Fork { parent: parent.term, offset: parent.offset });
@@ -224,39 +239,29 @@ impl<E: Env> Sender<'_, E> {
         }
     }
 
-    /// Reads what the shard has in the store. False: another process writes there.
-    /// If one has written for a while, its moments stay as they are: `begun` is moved behind them.
-    async fn look_around(
-        &self,
-        target: &Target<E>,
-        may_be_copy: bool,
-        is_promoted: bool,
-        begun: &mut Stamp,
-    ) -> bool {
+    /// Reads what the shard has in the store.
+    async fn look_around(&self, target: &Target<E>, may_be_copy: bool, is_promoted: bool) -> Rival {
         let (shared, prefix) = (self.shared, target.home.to_string());
         let patience = shared.env.now().mono + if is_promoted { RIVAL_PATIENCE } else { Duration::ZERO };
-        let mut had_rival = false;
+        let mut rival = Rival::None;
         loop {
             let names = self.insist("open", async || target.place.names(&prefix).await).await;
             let interval = self.settings.borrow().interval;
             let is_written = async || owner::is_written(&target.place, &prefix, &names, interval).await;
             if !may_be_copy || !self.insist("open", is_written).await {
                 shared.feed.raise_stamp(names.iter().map(|name| name.stamp + 1).max().unwrap_or(0));
-                if had_rival {
-                    *begun = shared.feed.stamp() + 1;
-                }
                 if !is_promoted && names.iter().any(|name| name.kind == Kind::Ready) && may_be_copy {
                     self.note_gap(
                         "this node has started, or was promoted before it had heard how far the backup is",
                     );
                 }
                 shared.backup.report().phase = if is_promoted { Phase::Sending } else { Phase::Starting };
-                return true;
+                return rival;
             }
             if shared.env.now().mono >= patience {
-                return false;
+                return Rival::Writing;
             }
-            had_rival = true;
+            rival = Rival::Stopped;
             self.show_foreign("The former primary still writes to the backup's place".into());
         }
     }

@@ -13,13 +13,18 @@ use std::time::Duration;
 impl<E: Env> Sender<'_, E> {
     /// Ends when the log cannot go on there.
     pub async fn watch_place(&self, target: &Target<E>) {
+        let mut lost = None;
         loop {
-            _ = tokio::time::timeout(OWNER_LOOK, self.has_stalled.notified()).await;
+            match lost {
+                None => _ = tokio::time::timeout(OWNER_LOOK, self.has_stalled.notified()).await,
+                Some(_) => _ = tokio::time::timeout(OWNER_LOOK, self.until_serving()).await,
+            }
             if !self.is_owner(target).await {
                 return self.note_gap("the place has another owner, or was emptied");
             }
+            lost = self.lost_object(target).await;
             // The successor of a primary that is cut off may delete its objects.
-            if let Some(lost) = self.lost_object(target).await
+            if let Some(lost) = &lost
                 && self.may_be_serving()
             {
                 return self.note_gap(&format!("the place has lost {lost}"));
@@ -27,7 +32,13 @@ impl<E: Env> Sender<'_, E> {
         }
     }
 
-    /// One that the newest moment needs, as after a mount was away. Parts of logs and bases are looked for once, the others each time.
+    async fn until_serving(&self) {
+        while !self.may_be_serving() {
+            tokio::time::sleep(super::LOOK).await;
+        }
+    }
+
+    /// One that the newest moment needs, as after a mount was away. Parts of logs and bases are looked for until they are found, the others each time.
     async fn lost_object(&self, target: &Target<E>) -> Option<String> {
         if !self.knows_base(target).await {
             return Some("the newest base".into());
@@ -37,7 +48,8 @@ impl<E: Env> Sender<'_, E> {
             matches!(name.kind, Kind::Begin(_))
                 || self.newest_base.get().is_none_or(|base| name.stamp >= base.stamp)
         };
-        let mut names = self.unchecked.take();
+        let mut names = self.unchecked.borrow().clone();
+        let checked = ..names.len();
         for name in names.iter().copied().filter(is_needed) {
             if !self.insist("owner", async || target.place.has(name).await).await && is_needed(&name) {
                 return Some(name.to_string());
@@ -45,7 +57,7 @@ impl<E: Env> Sender<'_, E> {
         }
         let last_log = names.iter().copied().rfind(|name| matches!(name.kind, Kind::Log { .. }));
         names.retain(|name| matches!(name.kind, Kind::Begin(_) | Kind::BaseEnd { .. }) && is_needed(name));
-        self.unchecked.borrow_mut().splice(..0, names.into_iter().chain(last_log));
+        self.unchecked.borrow_mut().splice(checked, names.into_iter().chain(last_log));
         None
     }
 

@@ -350,7 +350,7 @@ impl<E: Env> Driver<E> {
     /// CONFIG SET changes time-outs and addresses while the node runs.
     fn look_at_settings(&mut self, effects: &mut Vec<Effect>) {
         let (settings, users_epoch) = (self.shared.settings.load_full(), self.shared.users.epoch());
-        let is_cache = settings.save.is_empty() && !settings.appendonly;
+        let is_cache = settings.saves_nothing();
         self.core.set_data_policy(gossip::DataPolicy { is_cache, min_in_sync: settings.min_in_sync });
         if !Arc::ptr_eq(&settings, &self.settings) || users_epoch != self.users_epoch {
             self.bus.set_silence(silence(&settings));

@@ -36,7 +36,7 @@ impl Watch {
         let taken = taken_us.saturating_sub(std::mem::replace(&mut self.taken_us, taken_us));
         let settings = shared.settings();
         // Who writes no files is not in need of a disk.
-        let has_files = settings.appendonly || !settings.save.is_empty();
+        let has_files = !settings.saves_nothing();
         let sample = Sample {
             is_log_failing: shared.state.is_log_failing.load(Ordering::Relaxed),
             is_flash_failing: crate::cold::checkup::is_failing(shared),

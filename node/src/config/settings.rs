@@ -248,6 +248,11 @@ pub struct OutputLimit {
 }
 
 impl NodeSettings {
+    /// It writes neither snapshots nor an append-only file by itself.
+    pub(crate) fn saves_nothing(&self) -> bool {
+        self.save.is_empty() && !self.appendonly
+    }
+
     /// How long a member of the in-sync set may hold up acknowledgements before it is dropped.
     // Choice: a quarter of the time after which nodes are replaced, never more than a second.
     pub fn in_sync_lag(&self) -> std::time::Duration {

@@ -170,7 +170,7 @@ async fn keep_as_base<E: Env>(
 /// As Redis: the file becomes the node's snapshot, unless nothing is to be kept on disk.
 async fn keep<E: Env>(shared: &Arc<Shared<E>>, file: TemporaryFile) {
     let settings = shared.settings.load_full();
-    let is_unwanted = settings.is_sync_file_removed && settings.save.is_empty() && !settings.appendonly;
+    let is_unwanted = settings.is_sync_file_removed && settings.saves_nothing();
     let claim = shared.persist.claims.claim(persist::TEMPORARY).await;
     let (disk, path) = (shared.env.disk(), settings.dbfilename.clone());
     let work = move || -> io::Result<()> {

@@ -82,7 +82,7 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
     let (mut wish, env) = (Wish::of(shared).expect("it is set"), &shared.env);
     let place = wish.open(env).await?;
     let backup = place.survey().await?;
-    let is_repeated = wish.is_own_place() && saves_nothing(shared);
+    let is_repeated = wish.is_own_place() && shared.settings().saves_nothing();
     if is_repeated && has_gone_on(shared, &place, &backup, wish.moment).await? {
         tracing::warn!(
             "restore-at is skipped: this server has gone back to that moment before, and its backup has newer writes. To go back again, remove the file {RESTORED_FILE}"
@@ -139,11 +139,6 @@ fn newest_moment(backup: &Backup) -> Stamp {
     backup.windows().last().map_or(0, |window| window.to)
 }
 
-fn saves_nothing<E: Env>(shared: &Shared<E>) -> bool {
-    let settings = shared.settings();
-    settings.save.is_empty() && !settings.appendonly
-}
-
 /// One file of the shards of a cluster.
 async fn merged<E: Env>(env: &E, mut parts: Vec<Fetched>, wish: &Wish) -> Result<Temporary> {
     if parts.len() == 1 {
@@ -161,7 +156,7 @@ async fn merged<E: Env>(env: &E, mut parts: Vec<Fetched>, wish: &Wish) -> Result
 /// The data are loaded. A server that saves nothing must not find them again at its next start, when the place has newer ones.
 pub(crate) async fn finish<E: Env>(shared: &Shared<E>) -> std::result::Result<(), String> {
     let settings = shared.settings.load_full();
-    if saves_nothing(shared) {
+    if settings.saves_nothing() {
         owner::remove(&shared.env, &settings.dbfilename).await.map_err(|error| error.to_string())?;
     }
     owner::remove(&shared.env, PENDING_FILE).await.map_err(|error| error.to_string())

@@ -270,7 +270,7 @@ async fn wait_until_free(disk: &dyn Disk) {
 
 fn take_mark(mark: &Mark, backup: &Backup, log: &Name, indexes: &mut Option<Definitions>) -> Result<()> {
     let has_table =
-        |stamp: Stamp| backup.tables.keys().any(|name| name.home == log.home && name.stamp == stamp);
+        |stamp: Stamp| backup.table_names().any(|name| name.home == log.home && name.stamp == stamp);
     match (mark, indexes) {
         (Mark::Indexes(words), Some(all)) => take_indexes(all, words)
             .ok_or_else(|| Error::Damaged(format!("{log} has indexes of a later release"))),

@@ -104,11 +104,7 @@ async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Jso
             );
             let windows = backup.windows();
             let gaps = windows.windows(2).map(|pair| json!({"from_ms": pair[0].to, "to_ms": pair[1].from}));
-            let damage = backup
-                .shards
-                .values()
-                .find_map(|shard| shard.check_all().err())
-                .map(|error| error.to_string());
+            let damage = backup.check_all().err().map(|error| error.to_string());
             Ok(json!({"writes": writes, "is_cut": is_cut, "gaps": Vec::from_iter(gaps), "damage": damage}))
         }
         "fetch" => {
@@ -136,12 +132,11 @@ async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Jso
 }
 
 async fn list<E: Env>(place: &Place<E>, backup: &Backup) -> Result<Json> {
-    let (windows, damage) =
-        (backup.windows(), backup.shards.values().find_map(|shard| shard.check_all().err()));
-    if windows.is_empty() {
+    let (windows, damage) = (backup.windows(), backup.check_all().err());
+    let Some(last) = windows.last() else {
         return Err(damage.unwrap_or_else(|| backup.why_no_window()));
-    }
-    let plan = backup.plan(Moment::Latest, true)?;
+    };
+    let plan = backup.plan(Moment::At(last.to), true)?;
     let size = Progress::new(|_, _| {});
     for part in &plan.parts {
         size.expect(place, Some(part.replay.base), &[]).await?;

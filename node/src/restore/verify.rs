@@ -20,7 +20,7 @@ pub async fn verify<E: Env>(
     flash: Option<&Flash>,
     progress: &Progress,
 ) -> Result<(u64, u64)> {
-    backup.shards.values().try_for_each(|shard| shard.check_all())?;
+    backup.check_all()?;
     if backup.windows().is_empty() {
         return Err(backup.why_no_window());
     }

@@ -12,10 +12,13 @@ use proto::{ShardId, Slot, SlotRange};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All that a place has, but the contents of bases and logs.
+#[derive(Default)]
 pub struct Backup {
     pub shards: BTreeMap<Home, Catalogue>,
     /// The contents of all objects of the kind `Slots`.
     pub tables: BTreeMap<Name, SlotTable>,
+    /// Those that cannot be read, and why. Each takes away the moments up to its shard's next table.
+    pub damaged_tables: BTreeMap<Name, Error>,
 }
 
 /// Each slot is in one part.
@@ -57,6 +60,19 @@ impl Backup {
         all.filter(|name| matches!(name.kind, Kind::Slots { .. })).copied().collect()
     }
 
+    /// Those of damaged tables too.
+    pub fn table_names(&self) -> impl Iterator<Item = &Name> {
+        self.tables.keys().chain(self.damaged_tables.keys())
+    }
+
+    /// The first damage that the names and the tables show.
+    pub fn check_all(&self) -> Result<()> {
+        if let Some(why) = self.damaged_tables.values().next() {
+            return Err(why.clone());
+        }
+        self.shards.values().try_for_each(Catalogue::check_all)
+    }
+
     /// The oldest first. They do not overlap.
     pub fn windows(&self) -> Vec<Span> {
         merged(self.numbers().into_iter().flat_map(|number| self.windows_of(number)).collect())
@@ -76,8 +92,15 @@ impl Backup {
                 if windows.iter().any(|window| window.contains(at)) {
                     return self.plan_at(number, at);
                 }
+                self.check_tables(number, at)?;
                 begun = begun.or(self.sources(number, at).map(|_| number));
                 continue;
+            }
+            for last in self
+                .shards_at(number, Stamp::MAX)
+                .filter_map(|shard| shard.spans().max_by_key(|span| span.to))
+            {
+                self.check_tables(number, last.to)?;
             }
             if !allows_gaps {
                 self.shards_at(number, Stamp::MAX).try_for_each(Catalogue::check_end)?;
@@ -118,6 +141,9 @@ impl Backup {
 
     /// A place is empty only if no shard has ever had a moment.
     pub fn why_no_window(&self) -> Error {
+        if let Some(why) = self.damaged_tables.values().next() {
+            return why.clone();
+        }
         let has = |shard: &Catalogue, is_it: fn(&Kind) -> bool| shard.names().any(|name| is_it(&name.kind));
         let mut why = Error::Empty;
         for (home, shard) in self.shards.iter().filter(|(_, shard)| has(shard, |kind| *kind == Kind::Ready)) {
@@ -127,9 +153,15 @@ impl Backup {
             if !has(shard, |kind| matches!(kind, Kind::Slots { .. })) {
                 return Error::Damaged(format!("The objects in {home}slots/ are missing"));
             }
-            why = Error::Damaged(format!(
-                "No moment has all shards. {home} has a backup, but that of another is missing, or stopped long ago. --at end takes each shard as far as it goes"
-            ));
+            let needed = self.sources(home.number, Stamp::MAX).into_iter().flat_map(|all| shards_of(&all));
+            let absent =
+                needed.map(|shard| Home { shard, ..*home }).find(|other| !self.shards.contains_key(other));
+            why = Error::Damaged(match absent {
+                Some(absent) => format!("No moment has all shards. The objects in {absent} are missing"),
+                None => format!(
+                    "No moment has all shards. {home} has a backup, but that of another is unfinished, or stopped long ago. --at end takes each shard as far as it goes"
+                ),
+            });
         }
         why
     }
@@ -160,6 +192,22 @@ impl Backup {
         self.shards.get(&Home { number, shard }).is_some_and(|shard| shard.has(moment))
     }
 
+    /// Fails if a shard has that moment, and what it said then of its slots cannot be read.
+    fn check_tables(&self, number: u32, moment: Stamp) -> Result<()> {
+        for (damaged, why) in &self.damaged_tables {
+            let is_later =
+                |name: &Name| name.home == damaged.home && name.stamp > damaged.stamp && name.stamp <= moment;
+            if damaged.home.number == number
+                && damaged.stamp <= moment
+                && self.has(number, damaged.home.shard, moment)
+                && !self.tables.keys().any(is_later)
+            {
+                return Err(why.clone());
+            }
+        }
+        Ok(())
+    }
+
     /// Those that a moment needs, as far as they have objects. Without any table these are all.
     fn shards_at(&self, number: u32, moment: Stamp) -> impl Iterator<Item = &Catalogue> {
         let needed = self.sources(number, moment).map(|sources| shards_of(&sources));
@@ -172,14 +220,15 @@ impl Backup {
     fn windows_of(&self, number: u32) -> Vec<Span> {
         let spans =
             self.shards.iter().filter(|(home, _)| home.number == number).flat_map(|(_, shard)| shard.spans());
-        let changes = self.tables.keys().filter(|name| name.home.number == number).map(|name| name.stamp);
+        let changes = self.table_names().filter(|name| name.home.number == number).map(|name| name.stamp);
         let borders: BTreeSet<Stamp> =
             spans.flat_map(|span| [span.from, span.to + 1]).chain(changes).collect();
         let is_whole = |span: &Span| {
             let sources = self.sources(number, span.from);
-            sources.is_some_and(|sources| {
-                shards_of(&sources).into_iter().all(|shard| self.has(number, shard, span.from))
-            })
+            self.check_tables(number, span.from).is_ok()
+                && sources.is_some_and(|sources| {
+                    shards_of(&sources).into_iter().all(|shard| self.has(number, shard, span.from))
+                })
         };
         let stretches =
             borders.iter().zip(borders.iter().skip(1)).map(|(from, next)| Span { from: *from, to: next - 1 });
@@ -222,6 +271,7 @@ impl Backup {
         let mut found = BTreeMap::<(Stamp, Sources), Vec<Slot>>::new();
         let mut open = BTreeMap::from([(moment, Vec::from_iter(Slot::all()))]);
         while let Some((at, slots)) = open.pop_last() {
+            self.check_tables(number, at)?;
             let sources = self.sources(number, at).ok_or_else(|| self.outside(moment))?;
             let mut groups = BTreeMap::<Sources, Vec<Slot>>::new();
             slots.into_iter().for_each(|slot| groups.entry(sources[slot.index()]).or_default().push(slot));

@@ -47,7 +47,7 @@ fn backup(lines: &[&str]) -> Backup {
             tables.insert(name, SlotTable::parse(text.as_bytes()).unwrap());
         }
     }
-    Backup { shards: Catalogue::of_all(names), tables }
+    Backup { shards: Catalogue::of_all(names), tables, ..Backup::default() }
 }
 
 fn windows(backup: &Backup) -> Vec<(u64, u64)> {
@@ -107,6 +107,30 @@ fn a_missing_object_fails_the_latest_moment() {
     assert_eq!(plan(&alone_without(5), Moment::At(150), false).unwrap(), ["a@150 0-16383 1"]);
     assert!(matches!(plan(&alone_without(5), Moment::At(350), false), Err(Error::Damaged(_))));
     assert_eq!(plan(&alone_without(5), Moment::At(350), true).unwrap(), ["a@199 0-16383 1"]);
+}
+
+#[test]
+fn a_damaged_table_takes_away_only_the_moments_up_to_the_next_one() {
+    let why = Error::Damaged("rotten".into());
+    let damaged = |stamp| {
+        let mut backup = alone_and(&["a 1 250 slots 1 0-16383=a", "a 1 250 base 15"]);
+        let name = *backup.tables.keys().find(|name| name.stamp == stamp).unwrap();
+        backup.tables.remove(&name);
+        backup.damaged_tables.insert(name, why.clone());
+        backup
+    };
+    let (old, new) = (damaged(100), damaged(250));
+    assert_eq!((windows(&old), windows(&new)), (vec![(250, 399)], vec![(100, 249)]));
+    assert_eq!(plan(&old, Moment::Latest, false).unwrap(), ["a@399 0-16383 11"]);
+    assert_eq!(plan(&new, Moment::At(150), false).unwrap(), ["a@150 0-16383 1"]);
+    for (backup, moment) in
+        [(&old, Moment::At(150)), (&new, Moment::At(300)), (&new, Moment::Latest), (&new, Moment::End)]
+    {
+        for allows_gaps in [false, true] {
+            assert_eq!(plan(backup, moment, allows_gaps), Err(why.clone()));
+        }
+    }
+    assert_eq!(old.check_all(), Err(why));
 }
 
 #[test]
@@ -198,7 +222,7 @@ fn retention_keeps_two_bases_and_all_moments_from_the_horizon_on() {
             .filter(|(name, _)| !gone.contains(name))
             .map(|(name, table)| (*name, table.clone()));
         let shards = Catalogue::of_all(shard.names().copied().filter(|name| !gone.contains(name)));
-        let rest = Backup { shards, tables: tables.collect() };
+        let rest = Backup { shards, tables: tables.collect(), ..Backup::default() };
         assert_eq!(rest.shards.values().next().unwrap().check_all(), Ok(()), "{horizon}");
         assert_eq!(gone.is_empty(), horizon == 0);
         for at in horizon.max(100)..600 {
@@ -328,7 +352,9 @@ fn a_place_that_has_lost_a_folder_is_not_empty() {
     }
     let half =
         whole.map(|line| if line.contains("slots") { "a 1 100 slots 1 0-9=a 10-16383=b" } else { line });
-    assert!(matches!(latest(&half), Err(Error::Damaged(text)) if text.contains("No moment has all shards")));
+    assert!(
+        matches!(latest(&half), Err(Error::Damaged(text)) if text.contains(&format!("{}/ are missing", shard("b"))))
+    );
     let later = ["b 2 900 term", "b 2 900 slots 1 0-9=a 10-16383=b", "b 2 900 base 5", "b 2 950 log 0 9"];
     let apart = backup(&[&half[..], &later].concat());
     assert_eq!(plan(&apart, Moment::End, false).unwrap(), ["a@200 0-9 1", "b@950 10-16383 2"]);

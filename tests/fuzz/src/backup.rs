@@ -71,7 +71,7 @@ fn list(numbers: &[u8]) {
         SlotTable { version: (0, u64::from(*version)), owners, leaving }
     };
     let tables = numbers.iter().map(|own| (name(own), table(own))).filter(|(name, _)| matches!(name.kind, Kind::Slots { .. }));
-    let backup = Backup { shards: Catalogue::of_all(numbers.iter().map(name)), tables: tables.collect() };
+    let backup = Backup { shards: Catalogue::of_all(numbers.iter().map(name)), tables: tables.collect(), ..Backup::default() };
     for window in backup.windows() {
         let plan = backup.plan(Moment::At(window.to), false).expect("it is in a window");
         assert_eq!(plan.parts.iter().flat_map(|part| &part.slots).flat_map(|range| range.iter()).count(), Slot::COUNT);
