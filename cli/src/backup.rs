@@ -46,6 +46,7 @@ enum Sub {
         #[command(flatten)]
         place: Place,
         /// An empty directory, or a new one.
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         /// A time such as 2026-12-29T14:04:59.309Z, milliseconds since 1970, latest (the newest that all slots have), or end (each slot as
         /// far as it goes).

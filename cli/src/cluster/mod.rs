@@ -255,6 +255,7 @@ enum Sub {
     /// Saves a snapshot of each shard, and a list of them, into a directory of this machine.
     Backup {
         /// An empty directory, or a new one.
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         #[command(flatten)]
         at: At,
@@ -262,6 +263,7 @@ enum Sub {
     /// Puts the keys, functions and indexes of snapshots into a single server or a cluster, which may have other shards than the one that they come from.
     Restore {
         /// Directory with RDB files of Shoal, Redis or Valkey, or one such file.
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         #[command(flatten)]
         at: At,
