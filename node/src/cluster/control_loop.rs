@@ -37,6 +37,8 @@ const STEP: Duration = Duration::from_millis(1);
 const NOTE: u8 = 3;
 /// The loop runs at least this often, to keep positions fresh.
 const PERIOD: Duration = Duration::from_millis(50);
+/// The same while the position stays. It is the period of the node's other background work, so the thread wakes once for both.
+const PERIOD_AT_REST: Duration = Duration::from_millis(100);
 /// Time for a primary that has given its role away to have the commands answered that waited meanwhile. Clients of Sentinel that hear of
 /// its successor earlier send these again, and they run twice. Choice: they take some milliseconds.
 const LAST_ANSWERS: Duration = Duration::from_millis(100);
@@ -209,10 +211,10 @@ impl<E: Env> Driver<E> {
         mut inbound: mpsc::Receiver<Inbound>,
     ) -> Result<(), String> {
         let shared = self.shared.clone();
-        let mut looked_at = Mono(0);
+        let (mut looked_at, mut period) = (Mono(0), PERIOD);
         loop {
             let now = self.shared.env.now().mono;
-            let pause = if self.roles.is_awaited(now) { STEP } else { PERIOD };
+            let pause = if self.roles.is_awaited(now) { STEP } else { period };
             let due = self.core.next_deadline().min(looked_at + pause);
             let mut effects = Vec::new();
             tokio::select! {
@@ -247,7 +249,10 @@ impl<E: Env> Driver<E> {
                 self.step(Event::Staying, &mut effects);
             }
             self.look_at_settings(&mut effects);
+            let position = self.core.position();
             self.say_position(&mut effects);
+            period =
+                if position == self.core.position() { shared.env.until_next(PERIOD_AT_REST) } else { PERIOD };
             if let Some(lookup) = self.resolver.look(&shared, &self.core) {
                 self.step(Event::Lookup(lookup), &mut effects);
             }
@@ -725,7 +730,7 @@ impl<E: Env> Driver<E> {
         if now.mono < self.status_at {
             return;
         }
-        self.status_at = now.mono + Duration::from_millis(100);
+        self.status_at = now.mono + self.shared.env.until_next(PERIOD_AT_REST);
         // Health and cluster state follow from time as well.
         self.publish_view();
         let topo = self.core.topology().clone();
