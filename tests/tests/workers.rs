@@ -192,6 +192,61 @@ fn what_is_under_way_ends_as_it_would_have() {
     wait_for("all to serve", || (client.info("workers_active") == WORKERS.to_string()).then_some(()));
 }
 
+fn lent(client: &mut Client) -> usize {
+    client.info("workers_lent_clients").parse().expect("a number")
+}
+
+#[test]
+fn under_a_low_load_one_worker_serves_until_a_burst_or_a_long_command_comes() {
+    let server = start();
+    let mut clients = Vec::from_iter((0..2 * WORKERS).map(|_| server.client()));
+    let client = &mut clients[0];
+    for (sent, replies) in [("PING\r\n".repeat(200), 200), (format!("DEL{}\r\n", " k".repeat(3000)), 1)] {
+        wait_for("clients to be lent", || (lent(client) >= 3).then_some(()));
+        let before = moves(client);
+        client.send_raw(sent.as_bytes()).expect("it serves");
+        (0..replies).for_each(|_| assert!(!client.receive().expect("it serves").is_error()));
+        wait_for("them to go back", || (moves(client) >= before + 3).then_some(()));
+    }
+    wait_for("clients to be lent", || (lent(client) >= 3).then_some(()));
+    clients.truncate(1);
+    wait_for("nobody to be lent", || (lent(&mut clients[0]) <= 1).then_some(()));
+    wait_for("one client", || (serving(&mut clients[0]) == 1).then_some(()));
+}
+
+#[test]
+fn subscribers_that_are_lent_get_each_message_in_its_order() {
+    let server = start();
+    let mut client = server.client();
+    let mut subscribers = Vec::from_iter((0..4 * WORKERS).map(|_| server.client()));
+    subscribers.iter_mut().for_each(|subscriber| _ = subscriber.ok("SUBSCRIBE channel"));
+    // WATCH keeps it at its worker, which is not the first.
+    let mut publisher = server.client();
+    publisher.ok("WATCH key");
+    let mut count = 0;
+    for active in [0, WORKERS, 0, WORKERS] {
+        client.ok(&format!("CONFIG SET workers-active {active}"));
+        wait_for("subscribers to move", || {
+            let numbers = count..count + if active == 0 { 1 } else { 2000 };
+            let sent =
+                String::from_iter(numbers.clone().map(|number| format!("PUBLISH channel {number}\r\n")));
+            publisher.send_raw(sent.as_bytes()).expect("it serves");
+            for number in numbers.clone() {
+                assert_eq!(publisher.receive().expect("it serves"), Value::Int(subscribers.len() as i64));
+                for subscriber in &mut subscribers {
+                    let said = subscriber.receive().expect("it is told");
+                    assert_eq!(said.as_list().and_then(|l| l[2].as_text()), Some(&*number.to_string()));
+                }
+            }
+            count = numbers.end;
+            let lent = lent(&mut client);
+            (if active == 0 { lent >= 6 } else { lent == 0 }).then_some(())
+        });
+    }
+    drop(subscribers);
+    wait_for("no subscription", || (client.run("PUBSUB NUMSUB channel") == "channel 0").then_some(()));
+}
+
 /// Pipelines of writes to a few keys, whose values show the order in which they ran. Each ends with WAIT.
 fn write_in_turns(mut client: Client, name: usize) {
     const PIPELINE: usize = 200;

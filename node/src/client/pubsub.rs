@@ -10,7 +10,7 @@ use proto::resp::Reply;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The three name spaces of subscriptions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,6 +122,11 @@ impl PubSub {
         }
     }
 
+    /// No message is handed out while this is held.
+    pub(crate) fn hold_deliveries(&self) -> MutexGuard<'_, ()> {
+        proto::lock(&self.delivering)
+    }
+
     /// A client of the router listens to keyspace events.
     pub fn has_event_listeners(&self) -> bool {
         self.to_events.load(Ordering::Relaxed) > 0
@@ -174,7 +179,7 @@ impl PubSub {
         if subscribers.is_none() && patterns.is_empty() {
             return Ok(0);
         }
-        let _delivering = self.delivering.lock().unwrap_or_else(PoisonError::into_inner);
+        let _delivering = self.hold_deliveries();
         let mut count = 0;
         let mut send = |receivers: &BTreeMap<u64, Receiver>, pattern: Option<&[u8]>| {
             let mut groups: [SmallVec<[&Receiver; 32]>; 2] = Default::default();

@@ -22,6 +22,10 @@ pub struct Client {
     pub door: Door,
     /// See [`Client::worker`].
     worker: AtomicUsize,
+    /// The worker among whose clients it counts. That may have lent it to the first one.
+    pub(crate) owner: AtomicUsize,
+    /// What it listens to, while it moves to another worker.
+    pub(crate) moving_subscriptions: Mutex<Option<Box<super::pubsub::Subscriptions>>>,
     pub peer: SocketAddr,
     pub own: SocketAddr,
     /// It came by the Unix socket at this path.
@@ -174,6 +178,9 @@ impl Client {
     pub fn worker(&self) -> usize {
         self.worker.load(Ordering::Acquire)
     }
+    pub(crate) fn owner(&self) -> usize {
+        self.owner.load(Ordering::Relaxed)
+    }
     /// Its worker hands it to another.
     pub fn move_to(&self, worker: usize) {
         self.worker.store(worker, Ordering::Release);
@@ -256,6 +263,8 @@ impl Clients {
             id,
             door,
             worker: AtomicUsize::new(worker),
+            owner: AtomicUsize::new(worker),
+            moving_subscriptions: Mutex::default(),
             peer,
             own,
             unix_path: self.unix_path.get().filter(|_| peer == UNIX_ADDRESS).cloned(),

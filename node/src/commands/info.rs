@@ -224,6 +224,7 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     i.line("workers_active", i.shared.active_workers.active());
     let clients: Vec<_> = i.shared.load.iter().map(|load| load.load(Ordering::Relaxed).to_string()).collect();
     i.line("workers_clients", clients.join(","));
+    i.line("workers_lent_clients", i.shared.active_workers.low_load.lent.load(Ordering::Relaxed));
     let bind: String = settings.bind.iter().map(|b| format!(",bind={b}")).collect();
     let ports =
         [("tcp", settings.port), ("tls", settings.tls_port)].into_iter().filter(|(_, port)| *port != 0);

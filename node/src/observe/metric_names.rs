@@ -348,6 +348,8 @@ pub(crate) const OWN: &[(&str, &str, Kind, &str)] = &[
         "Threads that serve clients."),
     ("workers_active", "shoal_workers_active", G,
         "Workers that have clients at present."),
+    ("workers_lent_clients", "shoal_workers_lent_clients", G,
+        "Clients of other workers that the first worker serves while the load is low."),
     ("cluster_voters", "cluster_voters", G,
         "Nodes that vote on failovers."),
     ("cluster_guests", "cluster_guests", G,

@@ -5,6 +5,7 @@
 //! longer than if another had served him. So Shoal uses fewer: as many go on serving as the work needs, and the others hand them
 //! their connections. After some time all try again. On two cores this saves a fifth of the time per command with 16 in a pipeline.
 
+use super::low_load::LowLoad;
 use crossbeam::utils::CachePadded;
 use proto::Mono;
 use std::ops::RangeInclusive;
@@ -43,6 +44,7 @@ pub struct ActiveWorkers {
     spent: Vec<CachePadded<[AtomicU64; 2]>>,
     active: AtomicUsize,
     judge: Mutex<Judge>,
+    pub(crate) low_load: CachePadded<LowLoad>,
 }
 
 impl ActiveWorkers {
@@ -52,6 +54,7 @@ impl ActiveWorkers {
             spent: (0..workers).map(|_| CachePadded::default()).collect(),
             active: AtomicUsize::new(workers),
             judge: Mutex::default(),
+            low_load: CachePadded::default(),
         }
     }
 
@@ -66,16 +69,20 @@ impl ActiveWorkers {
         self.spent[worker][1].store(spent.waited_us, Ordering::Relaxed);
     }
 
+    /// By all workers together.
+    pub(super) fn spent(&self) -> Spent {
+        let load = |n: &AtomicU64| n.load(Ordering::Relaxed);
+        self.spent.iter().fold(Spent::default(), |sum, of| Spent {
+            ran_us: sum.ran_us + load(&of[0]),
+            waited_us: sum.waited_us + load(&of[1]),
+        })
+    }
+
     /// Judges how many serve from now on. `wanted`: that many; 0: as many as is best.
     pub fn judge(&self, now: Mono, wanted: usize) {
         let all = self.spent.len();
         let mut judge = self.judge.lock().unwrap_or_else(PoisonError::into_inner);
-        let load = |n: &AtomicU64| n.load(Ordering::Relaxed);
-        let spent = self.spent.iter().fold(Spent::default(), |sum, of| Spent {
-            ran_us: sum.ran_us + load(&of[0]),
-            waited_us: sum.waited_us + load(&of[1]),
-        });
-        let active = judge.period(now, spent, self.active(), all);
+        let active = judge.period(now, self.spent(), self.active(), all);
         self.active.store(if wanted > 0 { wanted.min(all) } else { active }, Ordering::Relaxed);
     }
 }

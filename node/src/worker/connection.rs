@@ -10,7 +10,7 @@ use super::staging::AFTER_BATCH;
 use super::{LastSeen, Worker};
 use crate::client::message::Message;
 use crate::client::pubsub::Subscriptions;
-use crate::client::registry::Client;
+use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::peer::compression::Decompressor;
 use crate::route::answer::Routed;
@@ -296,6 +296,15 @@ impl<E: Env> Connection<E> {
     /// Nothing of it is in progress, and it gets no messages that it did not ask for: another worker may serve it from now on.
     /// One under TLS stays where it is.
     pub fn is_at_rest(&self) -> bool {
+        self.is_between_commands() && self.session.borrow().may_move()
+    }
+    /// The same for a subscriber, which can move while no message is on its way.
+    pub(super) fn is_subscriber_at_rest(&self) -> bool {
+        self.is_between_commands()
+            && self.client.door == Door::Node
+            && self.session.borrow().may_move_with_subscriptions()
+    }
+    fn is_between_commands(&self) -> bool {
         let is_silent = self.phase.get() == Phase::Ready
             && self.input.borrow().is_empty()
             && self.partial.borrow().is_none()
@@ -309,7 +318,7 @@ impl<E: Env> Connection<E> {
             || self.has_left.get()
             || self.decompressor.get().is_some()
             || self.routing().is_some_and(|routed| !routed.is_idle());
-        is_silent && !is_special && !self.client.is_killed() && self.session.borrow().may_move()
+        is_silent && !is_special && !self.client.is_killed()
     }
     /// What another worker needs to serve it, if it is at rest.
     pub fn into_parts(self) -> (Arc<Client>, Session, E::Stream) {

@@ -83,15 +83,23 @@ impl<E: Env> Worker<E> {
         // One worker is enough: a search that comes earlier does the rest itself.
         self.indexing.set(self.index == 0 && !status.is_loading && self.shared.engine.search.is_on());
         let is_counting = !status.is_loading && settings.has_census && self.take_census(batch_state);
-        let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
-        let has_work = self.long_commands.borrow_mut().count_round()
+        let (connections, mut is_any_watched) = (self.places.borrow_mut().for_round(now.mono), false);
+        for connection in connections.iter().filter(|c| needs_rounds(c, batch_state.view.is_some())) {
+            self.places.borrow_mut().watch(connection.place);
+            is_any_watched = true;
+        }
+        let has_long_command = self.long_commands.borrow_mut().count_round();
+        if has_long_command {
+            self.low_load().interrupt();
+        }
+        let has_work = has_long_command
             || is_counting
             || status.is_loading
             || batch_state.is_short_of_memory(&self.shared)
             || self.shared.engine.keyspace.holds().is_any()
             || settings.workers_active == 0
                 && self.shared.active_workers.active() < self.shared.inboxes.len()
-            || connections.iter().any(|connection| needs_rounds(connection, batch_state.view.is_some()));
+            || is_any_watched;
         self.inbox.set_wants_cron(has_work);
         if batch_state.view.is_some() {
             connections.iter().for_each(|c| self.redirect_waiter(c, batch_state));

@@ -202,6 +202,8 @@ impl LongCommands {
     pub fn send<E: Env>(&mut self, worker: &Worker<E>, long_command: LongCommand) {
         assert!(self.has_side(worker), "the side thread runs");
         let side = self.side.as_ref().expect("just seen");
+        // The long commands of other workers' clients are not to queue behind it.
+        worker.low_load().interrupt();
         side.queue.push(Box::new(long_command));
         side.bell.notify_one();
         (self.underway, self.idle_rounds) = (self.underway + 1, 0);

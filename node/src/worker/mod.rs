@@ -18,7 +18,9 @@ mod held;
 pub mod host;
 mod input;
 pub mod long_commands;
+mod low_load;
 pub mod lua_debugger;
+mod places;
 mod poll_delay;
 mod pushes;
 mod ready_queue;
@@ -36,7 +38,7 @@ use crate::shared::batch_state::CachedState;
 pub use poll_delay::LastSeen;
 
 use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
-use crate::client::pubsub::Space;
+use crate::client::pubsub::{Space, Subscriptions};
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::memory::lazy_free::Freeing;
@@ -53,6 +55,7 @@ use engine::stats::Stats;
 use engine::{Local, Session};
 use host::HostFns;
 use long_commands::LongCommands;
+use places::Places;
 use poll_delay::PollDelay;
 use proto::Slot;
 use proto::resp::Reply;
@@ -98,7 +101,7 @@ pub struct Worker<E: Env> {
     pub index: usize,
     pub inbox: Arc<WorkerInbox<E::Socket>>,
     pub connections: RefCell<BTreeMap<u64, Rc<Connection<E>>>>,
-    places: RefCell<Places<E>>,
+    places: RefCell<Places<Rc<Connection<E>>>>,
     ready: Arc<ReadyQueue>,
     /// Room for the places of those that are polled in this pass.
     called: RefCell<Vec<u32>>,
@@ -126,6 +129,8 @@ pub struct Worker<E: Env> {
     /// Waiters whose wait is over and that stand beside slots yet.
     left_waiters: RefCell<Vec<(Arc<engine::keys::waiters::Waiter>, Slot)>>,
     is_stopped: Cell<bool>,
+    /// A round of background work has asked for [`Worker::lend_all`].
+    is_lending_due: Cell<bool>,
     freeing: RefCell<Freeing>,
     /// Keys that this round of expiry may still remove, if there may be more whose time has come.
     expiring: Cell<usize>,
@@ -143,12 +148,6 @@ pub struct Worker<E: Env> {
     /// Jobs whose commands are about to run again, by client.
     jobs: RefCell<BTreeMap<u64, graph_jobs::Detached>>,
     pub(crate) router: Router<E>,
-}
-
-/// Where connections are found by who wakes them; places of those that ended are used again.
-struct Places<E: Env> {
-    all: Vec<Option<Rc<Connection<E>>>>,
-    free: Vec<u32>,
 }
 
 /// When commands that found their slot held run again.
@@ -177,7 +176,7 @@ impl<E: Env> Worker<E> {
             functions,
             index,
             connections: RefCell::default(),
-            places: RefCell::new(Places { all: Vec::new(), free: Vec::new() }),
+            places: RefCell::new(Places::new()),
             ready: ReadyQueue::new(inbox.waker.clone()),
             called: RefCell::default(),
             batch: RefCell::new(Some(Box::default())),
@@ -201,6 +200,7 @@ impl<E: Env> Worker<E> {
             early: RefCell::default(),
             left_waiters: RefCell::default(),
             is_stopped: Cell::new(false),
+            is_lending_due: Cell::new(false),
             freeing: RefCell::default(),
             expiring: Cell::new(0),
             evicting: Cell::new(false),
@@ -259,6 +259,9 @@ impl<E: Env> Worker<E> {
             if self.is_stopped.get() {
                 return;
             }
+            if self.is_lending_due.get() && self.lend_all() {
+                self.is_lending_due.set(false);
+            }
             self.inbox.pass_begins();
         }
         if matches!(*self.retry.borrow(), Retry::Soon) {
@@ -309,9 +312,12 @@ impl<E: Env> Worker<E> {
         self.ready.take(&mut called);
         if !called.is_empty() {
             self.inbox.set_wants_cron(true);
+            if self.may_have_misplaced() && !self.is_stopped.get() {
+                self.lend_before_reading(&called);
+            }
         }
         for &place in &called {
-            let connection = self.places.borrow().all[place as usize].clone();
+            let connection = self.places.borrow_mut().watch(place);
             if let Some(connection) = connection
                 && connection.poll(self).is_ready()
             {
@@ -504,17 +510,8 @@ impl<E: Env> Worker<E> {
         session: Session,
         stream: E::Stream,
     ) -> Rc<Connection<E>> {
-        let connection = {
-            let places = &mut *self.places.borrow_mut();
-            let place = places.free.pop().unwrap_or_else(|| {
-                places.all.push(None);
-                places.all.len() as u32 - 1
-            });
-            let waker = self.ready.waker(place);
-            let connection = Rc::new(Connection::new(client, stream, session, place, waker));
-            places.all[place as usize] = Some(connection.clone());
-            connection
-        };
+        let make = |place| Rc::new(Connection::new(client, stream, session, place, self.ready.waker(place)));
+        let connection = self.places.borrow_mut().add(make);
         self.connections.borrow_mut().insert(connection.id, connection.clone());
         connection.wake();
         connection
@@ -526,14 +523,8 @@ impl<E: Env> Worker<E> {
         self.leave(connection);
         self.end_route(connection);
         self.connections.borrow_mut().remove(&connection.id);
-        self.free_place(connection.place);
-        self.shared.load[self.index].fetch_sub(1, Ordering::Relaxed);
-    }
-
-    fn free_place(&self, place: u32) {
-        let places = &mut *self.places.borrow_mut();
-        places.all[place as usize] = None;
-        places.free.push(place);
+        self.places.borrow_mut().remove(connection.place);
+        self.uncount(&connection.client);
     }
 
     /// Takes a connection out of all registers. One that says goodbye is in none when it is answered.
@@ -545,13 +536,7 @@ impl<E: Env> Worker<E> {
             self.end_wait(&waiter);
         }
         engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
-        for (space, names) in [Space::Channel, Space::Pattern, Space::Sharded]
-            .into_iter()
-            .zip(&connection.subscriptions.borrow().spaces)
-        {
-            let pubsub = self.shared.pubsub_at(connection.client.door);
-            names.iter().for_each(|name| pubsub.unsubscribe(space, name, connection.id));
-        }
+        self.unsubscribe(&connection.client, &connection.subscriptions.borrow());
         self.shared.tracking.end(connection.id);
         self.drop_job(connection.id);
         self.postpone(connection, false);
@@ -560,6 +545,15 @@ impl<E: Env> Worker<E> {
         }
         crate::replica::forget_client(&self.shared, connection.id);
         self.shared.clients.remove(connection.id);
+    }
+
+    fn unsubscribe(&self, client: &Client, subscriptions: &Subscriptions) {
+        let pubsub = self.shared.pubsub_at(client.door);
+        for (space, names) in
+            [Space::Channel, Space::Pattern, Space::Sharded].into_iter().zip(&subscriptions.spaces)
+        {
+            names.iter().for_each(|name| pubsub.unsubscribe(space, name, client.id));
+        }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

@@ -149,6 +149,9 @@ impl<E: Env> Worker<E> {
         if !batch.groups.is_empty() {
             self.run_commands(&mut batch);
         }
+        if batch.items.len() > super::low_load::COMMANDS_MAX {
+            self.low_load().interrupt();
+        }
         self.ran.set(batch.items.len());
         batch.clear();
         *self.batch.borrow_mut() = Some(batch);

@@ -199,9 +199,12 @@ impl Env for SimEnv {
         }
     }
     /// Of two workers each has two fifths of a core and queues for one as long: they gather, find that it did not help, and
-    /// after some time try again.
+    /// after some time try again. For two seconds in five they take no time, so the load is low.
     fn busy_us(&self) -> u64 {
-        self.now().mono.0 / 5 * 2
+        const CYCLE_US: u64 = 5_000_000;
+        const BUSY_US: u64 = 3_000_000;
+        let now_us = self.now().mono.0;
+        (now_us / CYCLE_US * BUSY_US + (now_us % CYCLE_US).min(BUSY_US)) / 5 * 2
     }
     fn waited_us(&self) -> u64 {
         self.busy_us()

@@ -397,7 +397,11 @@ impl Session {
 
     /// It sends commands over a plain connection and gets their replies, nothing more.
     pub fn may_move(&self) -> bool {
-        let is_told = self.is_subscribed() || self.tracking.is_some() || self.is_monitor;
+        !self.is_subscribed() && self.may_move_with_subscriptions()
+    }
+    #[doc(hidden)]
+    pub fn may_move_with_subscriptions(&self) -> bool {
+        let is_told = self.tracking.is_some() || self.is_monitor;
         let is_link = self.is_tls
             || self.is_replica
             || self.is_primary_link
