@@ -13,8 +13,17 @@ use super::connection::Connection;
 use crate::client::inbox::WorkerMessage;
 use crate::env::Env;
 use crate::shared::held_replies::Released;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
+
+/// The clients whose replies have not left at the end of their batch. A release looks at these, and not at thousands of idle ones.
+#[derive(Default)]
+pub(super) struct Unsent {
+    pub clients: BTreeSet<u64>,
+    /// At the last release.
+    seen: Option<Released>,
+}
 
 impl<E: Env> Worker<E> {
     /// A connection's reply, which may leave at `until`, was sent while `released` held, or waits for the batch's end in any
@@ -46,7 +55,10 @@ impl<E: Env> Worker<E> {
         let mut is_left = false;
         for connection in held.drain(..) {
             self.send_on(&connection, released);
-            is_left |= connection.output_bytes() > 0;
+            if connection.output_bytes() > 0 {
+                self.unsent.borrow_mut().clients.insert(connection.id);
+                is_left = true;
+            }
             if !connection.is_at_ease() {
                 connection.wake();
             }
@@ -61,12 +73,22 @@ impl<E: Env> Worker<E> {
     pub(super) fn send_released(&self) {
         let released = self.released();
         let mut is_left = false;
-        let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
+        let Unsent { clients, seen } =
+            self.unsent.replace(Unsent { clients: BTreeSet::new(), seen: Some(released) });
+        let connections: Vec<_> =
+            if seen.is_some_and(|seen| seen.term == released.term && seen.end <= released.end) {
+                clients.into_iter().filter_map(|client| self.connection(client)).collect()
+            } else {
+                // Replies that only waited for their socket may be void now, or held.
+                self.connections.borrow().values().cloned().collect()
+            };
         for connection in connections.iter().filter(|c| c.output_bytes() > 0) {
             self.send_on(connection, released);
             if connection.output_bytes() == 0 || connection.is_cut() {
                 connection.wake();
-            } else {
+            }
+            if connection.output_bytes() > 0 {
+                self.unsent.borrow_mut().clients.insert(connection.id);
                 is_left = true;
             }
         }

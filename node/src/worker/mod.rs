@@ -118,6 +118,7 @@ pub struct Worker<E: Env> {
     holds_ended: Cell<u64>,
     /// Connections of this batch whose replies wait for the append-only file or for replicas.
     held: RefCell<Vec<Rc<Connection<E>>>>,
+    unsent: RefCell<held::Unsent>,
     /// Room for the messages that are gathered from the inbox.
     pushes: Cell<pushes::Gathered>,
     /// Values that connections wait for.
@@ -194,6 +195,7 @@ impl<E: Env> Worker<E> {
             parked: RefCell::default(),
             holds_ended: Cell::new(0),
             held: RefCell::default(),
+            unsent: RefCell::default(),
             pushes: Cell::default(),
             trips: RefCell::default(),
             retry: RefCell::default(),
@@ -517,13 +519,19 @@ impl<E: Env> Worker<E> {
         connection
     }
 
+    /// A connection is no longer this worker's.
+    fn detach(&self, connection: &Connection<E>) {
+        self.connections.borrow_mut().remove(&connection.id);
+        self.places.borrow_mut().remove(connection.place);
+        self.unsent.borrow_mut().clients.remove(&connection.id);
+    }
+
     /// Cleans up after a connection.
     pub fn forget(&self, connection: &Rc<Connection<E>>) {
         connection.set_phase(Phase::Closed);
         self.leave(connection);
         self.end_route(connection);
-        self.connections.borrow_mut().remove(&connection.id);
-        self.places.borrow_mut().remove(connection.place);
+        self.detach(connection);
         self.uncount(&connection.client);
     }
 

@@ -137,8 +137,7 @@ impl<E: Env> Worker<E> {
     }
 
     fn hand_over(&self, connection: Rc<Connection<E>>, to: usize) {
-        self.connections.borrow_mut().remove(&connection.id);
-        self.places.borrow_mut().remove(connection.place);
+        self.detach(&connection);
         let Some(connection) = Rc::into_inner(connection) else { unreachable!("nobody else has it") };
         let past = connection.routed.as_ref().map(|routed| routed.past());
         let subscriptions = connection.subscriptions.take();
