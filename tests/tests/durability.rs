@@ -105,6 +105,7 @@ fn the_topology_is_told_while_a_write_waits_for_a_silent_replica() {
     trio.nodes[1..].iter().for_each(Server::freeze);
     writer.send(&["SET", "held", "1"]).expect("it serves");
     wait_for("the write has run", || info(&trio.nodes[0], "keyspace", "db0"));
+    assert_eq!(monitor.text("PING"), "PONG");
     for name in ["INFO", "MYID", "NODES", "SHARDS", "SLOTS"] {
         monitor.ok(&format!("CLUSTER {name}"));
         assert_eq!(trio.copies(0).as_deref(), Some("2"), "CLUSTER {name} has waited for the replica");
@@ -140,6 +141,23 @@ fn writes_are_refused_below_min_in_sync() {
     assert_eq!(refusal, Value::Error("NOREPLICAS Not enough in-sync copies to write.".into()));
     trio.nodes[1].signal(libc::SIGCONT);
     wait_for("writes go on", || is_ok(&client.call("SET k 3")).then_some(()));
+}
+
+#[test]
+fn a_planned_failover_keeps_the_in_sync_set_and_the_replies_of_a_slow_reader() {
+    let trio = Trio::start("in-sync", &["--min-in-sync", "2", "--cluster-node-timeout", "15000"]);
+    let (mut client, mut reader) = (trio.nodes[0].client(), trio.nodes[0].client());
+    client.ok("SETRANGE large 499999 x");
+    reader.send_raw("GET large\r\nINCR count\r\n".repeat(32).as_bytes()).expect("it serves");
+    wait_for("all has run", || (client.run("GET count") == "32").then_some(()));
+    trio.nodes[1].client().ok("CLUSTER FAILOVER");
+    wait_for("the failover", || (trio.wait_whole() == 1).then_some(()));
+    assert_eq!(trio.nodes[1].run("INCR count"), "33");
+    assert!(!trio.nodes[1].log().contains(": 1 copies"), "{}", trio.nodes[1].log());
+    for count in 1..=32 {
+        assert_eq!(reader.receive().expect("it was acknowledged").as_text().map(str::len), Some(500_000));
+        assert_eq!(reader.receive().expect("it was acknowledged"), Value::Int(count));
+    }
 }
 
 /// Writes ever larger numbers to a key of its own, to whoever serves; returns the last that was acknowledged.

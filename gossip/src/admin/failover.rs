@@ -75,7 +75,14 @@ impl Core {
         }
         let deadline = now.mono + self.times.request_deadline;
         self.submissions.hand_over = Some(HandOverWait { token, shard: id, epoch: shard.epoch, deadline });
+        self.submissions.asked_term = Some(shard.epoch);
         self.send(shard.primary.node, Message::HandOver { shard: id, tenure: shard.epoch }, out);
+    }
+
+    /// Whether the primary of a term that has ended has made way for this node, and is likely to follow it (D8).
+    #[doc(hidden)]
+    pub fn has_handed_over(&self, former: NodeId, term: Epoch) -> bool {
+        self.submissions.asked_term == Some(term) && self.membership.is_online(former)
     }
 
     /// At the primary: pause, let the replica catch up, stop, and have it promoted.

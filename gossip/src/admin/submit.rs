@@ -20,6 +20,8 @@ pub(crate) struct Submissions {
     next_id: u64,
     open: BTreeMap<u64, Outstanding>,
     pub hand_over: Option<HandOverWait>,
+    /// The last term whose primary this node has asked to hand over.
+    pub asked_term: Option<Epoch>,
 }
 
 #[derive(Debug)]
@@ -59,7 +61,7 @@ pub(crate) struct HandOverWait {
 impl Submissions {
     pub fn new(boot: Boot) -> Submissions {
         // Numbers of an earlier life are never used again, so that no old answer fits.
-        Submissions { next_id: boot.0 << 32, open: BTreeMap::new(), hand_over: None }
+        Submissions { next_id: boot.0 << 32, open: BTreeMap::new(), hand_over: None, asked_term: None }
     }
     pub fn next_deadline(&self) -> Mono {
         let open = self.open.values().map(|o| o.next_try.min(o.deadline));

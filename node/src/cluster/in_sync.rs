@@ -101,7 +101,7 @@ impl<E: Env> InSync<E> {
         }
     }
 
-    /// A term of ours has begun or goes on; this node does not serve yet if it has begun. `former`: who served before.
+    /// A term of ours has begun or goes on; this node does not serve yet if it has begun. `former`: who served before, and has failed.
     pub fn lead(&mut self, core: &Core, former: Option<NodeId>, now: Now) {
         let Some(class) = self.class else { return };
         let Some(shard) = own_shard(core).filter(|s| core.tenure() == Some((s.id, s.epoch))) else {

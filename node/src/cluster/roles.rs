@@ -75,8 +75,8 @@ impl<E: Env> Roles<E> {
                 self.in_sync.end();
             } else {
                 // Replies are held before anything can be served.
-                let former = self.followed.map(|(node, _)| node);
-                self.in_sync.lead(core, former, self.shared.env.now());
+                let failed = self.followed.filter(|(node, term)| !core.has_handed_over(*node, *term));
+                self.in_sync.lead(core, failed.map(|(node, _)| node), self.shared.env.now());
                 if self.followed.take().is_some() || self.stream_epoch != shard.epoch {
                     replica::lead(&self.shared);
                 }

@@ -153,6 +153,8 @@ pub struct Connection<E: Env> {
     is_listening: Cell<bool>,
     output: RefCell<VecDeque<Output>>,
     output_bytes: Cell<usize>,
+    /// How far `output` was last seen to be released.
+    released: Cell<Released>,
     /// Entries of `output` that wait for the end of the batch.
     after_batch: Cell<usize>,
     /// What of it others may send as well.
@@ -220,6 +222,7 @@ impl<E: Env> Connection<E> {
             is_listening: Cell::new(false),
             output: RefCell::default(),
             output_bytes: Cell::new(0),
+            released: Cell::new(Released { end: 0, term: 0 }),
             after_batch: Cell::new(0),
             shared_bytes: Cell::new(0),
             is_cut: Cell::new(false),
@@ -659,7 +662,7 @@ impl<E: Env> Connection<E> {
         if bytes.len() <= WRITE_BYTES {
             return self.send(&bytes, until, released);
         }
-        self.queue(Bytes::Owned(bytes), until, released.term);
+        self.queue(Bytes::Owned(bytes), until, released);
     }
 
     /// As [`Connection::send_owned`] for a reply that may refer to values: then nothing leaves before [`Connection::flush`]. They
@@ -670,8 +673,8 @@ impl<E: Env> Connection<E> {
         }
         for piece in reply.take_pieces() {
             match piece {
-                Piece::Own(bytes) => self.queue(Bytes::Owned(bytes), until, released.term),
-                Piece::Shared(value) => self.queue(Bytes::Value(value), until, released.term),
+                Piece::Own(bytes) => self.queue(Bytes::Owned(bytes), until, released),
+                Piece::Shared(value) => self.queue(Bytes::Value(value), until, released),
             }
         }
     }
@@ -689,14 +692,14 @@ impl<E: Env> Connection<E> {
             }
         }
         if sent < bytes.len() {
-            self.queue(Bytes::Owned(bytes[sent..].to_vec()), until, released.term);
+            self.queue(Bytes::Owned(bytes[sent..].to_vec()), until, released);
         }
     }
 
     /// As [`Connection::send`], but nothing leaves before [`Connection::flush`].
     pub fn send_later(&self, bytes: &[u8], until: u64, released: Released) {
         if !bytes.is_empty() {
-            self.queue(Bytes::Owned(bytes.to_vec()), until, released.term);
+            self.queue(Bytes::Owned(bytes.to_vec()), until, released);
         }
     }
 
@@ -707,7 +710,7 @@ impl<E: Env> Connection<E> {
         }
         message.count();
         self.shared_bytes.set(self.shared_bytes.get() + message.len());
-        self.queue(Bytes::Shared(message), 0, released.term);
+        self.queue(Bytes::Shared(message), 0, released);
     }
 
     /// Its commands may belong to other nodes. Those of other nodes, which come to the same port, do not.
@@ -725,7 +728,7 @@ impl<E: Env> Connection<E> {
     }
     /// Keeps the place of an answer that another node gives. What is sent after it waits.
     pub fn await_answer(&self, number: u64, released: Released) {
-        self.queue(Bytes::Awaited(number), 0, released.term);
+        self.queue(Bytes::Awaited(number), 0, released);
     }
     /// Nothing can be sent before another node has answered.
     pub fn awaits_first_answer(&self) -> bool {
@@ -764,10 +767,23 @@ impl<E: Env> Connection<E> {
         waiting.take(self.after_batch.take()).for_each(|output| output.until = offset(output.until));
     }
 
-    fn queue(&self, bytes: Bytes, until: u64, term: u64) {
+    fn queue(&self, bytes: Bytes, until: u64, released: Released) {
+        self.note_release(released);
         self.after_batch.update(|count| count + usize::from(until >= AFTER_BATCH));
         self.output_bytes.set(self.output_bytes.get() + bytes.as_slice().len());
-        self.output.borrow_mut().push_back(Output { bytes, sent: 0, until, term });
+        self.output.borrow_mut().push_back(Output { bytes, sent: 0, until, term: released.term });
+    }
+
+    /// What was released in its term is still sent when that has ended: it has only waited for the client to read.
+    fn note_release(&self, released: Released) {
+        let before = self.released.replace(released);
+        if before.term != released.term {
+            for output in self.output.borrow_mut().iter_mut() {
+                if output.term == before.term && output.until <= before.end {
+                    output.until = 0;
+                }
+            }
+        }
     }
 
     /// Writes as much as the socket takes.
@@ -808,6 +824,7 @@ impl<E: Env> Connection<E> {
 
     /// Sends what may leave. `Err` also when something waits that never may.
     pub fn flush(&self, released: Released) -> std::io::Result<()> {
+        self.note_release(released);
         let mut output = self.output.borrow_mut();
         while let Some(front) = output.front() {
             if front.is_void(released) {

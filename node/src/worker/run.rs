@@ -252,7 +252,7 @@ impl<E: Env> Worker<E> {
             let ran = &batch.items[group.items.start..][..result.ran];
             result.is_data = ran.iter().any(|item| self.may_show_data(batch, item, is_hop));
         } else if !result.is_plain && !is_touched && result.is_data {
-            result.is_data = !self.asks_only_for_topology(batch, &batch.items[group.items.clone()]);
+            result.is_data = !self.asks_only_about_nodes(batch, &batch.items[group.items.clone()]);
         }
         result.is_data |= is_touched;
         drop(session);
@@ -280,13 +280,16 @@ impl<E: Env> Worker<E> {
 
     /// Clients and monitors ask for the topology when a node has failed. The reply shows no data, so it neither waits for in-sync
     /// replicas nor is dropped when the lease ends. Other subcommands, such as CLUSTER COUNTKEYSINSLOT, may show data.
+    /// So it is with PING, by which an in-sync replica begins to follow a new primary.
     #[inline(never)]
-    fn asks_only_for_topology(&self, batch: &Batch<E>, items: &[Item]) -> bool {
+    fn asks_only_about_nodes(&self, batch: &Batch<E>, items: &[Item]) -> bool {
         const NAMES: [&str; 5] =
             ["cluster|info", "cluster|myid", "cluster|nodes", "cluster|shards", "cluster|slots"];
         let resolve = |item| self.shared.engine.table.resolve(&batch.args(item));
         items.iter().all(|item| match item.spec {
-            Some(spec) => spec.has(flag::STALE),
+            Some(spec) => {
+                spec.has(flag::STALE) || spec.full_name == "ping" && item.args(&batch.spans).len() == 1
+            }
             None => resolve(item).is_ok_and(|spec| NAMES.contains(&&*spec.full_name)),
         })
     }
