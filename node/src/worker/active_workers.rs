@@ -92,7 +92,7 @@ struct Judge {
     /// When the period began, and what all workers together had spent by then.
     begun: Mono,
     before: Spent,
-    /// Periods in a row in which they queued, and in which those that serve had too much to do.
+    /// Periods in a row in which they queued, and those in which the workers that serve had too much to do, less the others.
     queued: u32,
     saturated: u32,
     /// Periods until they may be gathered, or for which they are.
@@ -113,9 +113,11 @@ impl Judge {
             (self.queued, self.saturated) = (0, 0);
             return active;
         }
-        let count = |n: u32, is: bool| if is { n + 1 } else { 0 };
-        self.queued = count(self.queued, ran * 100 >= took_us * RAN_MIN && waited * 100 >= ran * WAITED_MIN);
-        self.saturated = count(self.saturated, (ran + waited) * 100 >= took_us * active as u64 * SATURATED);
+        let has_queued = ran * 100 >= took_us * RAN_MIN && waited * 100 >= ran * WAITED_MIN;
+        self.queued = if has_queued { self.queued + 1 } else { 0 };
+        // One period below it is no proof of the opposite: the machine's host may have taken the processor.
+        let is_saturated = (ran + waited) * 100 >= took_us * active as u64 * SATURATED;
+        self.saturated = if is_saturated { self.saturated + 1 } else { self.saturated.saturating_sub(1) };
         self.left = self.left.saturating_sub(1);
         if active == all {
             let needed = (ran * 100).div_ceil(took_us * FULL).max(1) as usize;
@@ -212,7 +214,7 @@ mod tests {
         assert_eq!(machine.periods(2, 60, 30), [4, 1]);
         assert_eq!(machine.periods(TOO_LONG as usize - 1, 98, 2), [1]);
         assert_eq!(machine.period(98, 0), 1);
-        assert_eq!(machine.periods(TOO_LONG as usize, 98, 2), [1, 4]);
+        assert_eq!(machine.periods(2, 98, 2), [1, 4]);
         assert_eq!(machine.periods(50, 300, 10), [4]);
         assert_eq!(machine.periods(2, 60, 30), [4, 1]);
     }
