@@ -174,10 +174,29 @@ fn a_short_script_never_changes_threads() {
     let server = start_patient(&[]);
     let mut client = server.client();
     let loops = "local n = redis.call('INCR', KEYS[1]) while n > 0 do n = n - 1 end";
-    for script in [BODY, loops, "return redis.call('GET', 'job:1')"] {
+    let may_list = "for i = 1, 3 do redis.call('INCR', 'n') end if ARGV[2] then redis.call('KEYS', '*') end";
+    for script in [BODY, loops, may_list, "return redis.call('GET', 'job:1')"] {
         run(&mut client, &["EVAL", script, "1", "own", "0"]);
     }
     assert_eq!((client.text("GET own"), other_threads(&server)), ("2".into(), vec![]));
+}
+
+#[test]
+fn a_script_that_moves_with_the_global_lock_runs_whole_and_its_flush_is_saved_before_the_reply() {
+    for (bytes, threads) in [("1", 0), ("1000000", 1)] {
+        let mut server = start_patient(&["--save", "3600 1"]);
+        let (mut client, mut other) = (server.client(), server.client());
+        let script = "redis.call('SET', 'half', 1) local long = string.rep('x', ARGV[1]) redis.call('FLUSHALL') return redis.call('DBSIZE')";
+        client.ok("SET old 1");
+        client.ok("SAVE");
+        client.send(&["EVAL", script, "0", bytes]).unwrap();
+        assert_eq!(other.run("EXISTS half"), "0");
+        assert_eq!(client.receive().unwrap(), Value::Int(0));
+        assert_eq!(other_threads(&server).len(), threads);
+        server.kill();
+        server.restart(&[]);
+        assert_eq!(server.run("DBSIZE"), "0");
+    }
 }
 
 #[test]

@@ -209,6 +209,12 @@ fn under_a_low_load_one_worker_serves_until_a_burst_or_a_long_command_comes() {
         wait_for("them to go back", || (moves(client) >= before + 3).then_some(()));
     }
     wait_for("clients to be lent", || (lent(client) >= 3).then_some(()));
+    let mut slow = server.client();
+    slow.send(&["EVAL", "while true do end", "0"]).expect("it serves");
+    wait_for("them to go back beside a slow script", || (lent(client) == 0).then_some(()));
+    wait_for("the script to be killed", || (!client.call("SCRIPT KILL").is_error()).then_some(()));
+    drop(slow);
+    wait_for("clients to be lent", || (lent(client) >= 3).then_some(()));
     clients.truncate(1);
     wait_for("nobody to be lent", || (lent(&mut clients[0]) <= 1).then_some(()));
     wait_for("one client", || (serving(&mut clients[0]) == 1).then_some(()));

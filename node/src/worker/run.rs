@@ -5,6 +5,7 @@ use super::connection::{Connection, Phase, TURN_REPLY_BYTES};
 use super::host::NodeHost;
 use super::long_commands::{self, Choice, LongCommands};
 use super::sampler::Sampler;
+use super::scripts::GateMode;
 use super::staging::runs_beside_stage;
 use super::{Core, Worker, lua_debugger};
 use crate::acl::state::Renewed;
@@ -584,7 +585,6 @@ impl<E: Env> Worker<E> {
                 out,
             )
         };
-        let mut of_script = None;
         let settings = &batch_state.settings.engine;
         let is_for_home =
             resolved.as_ref().is_ok_and(|spec| home::is_for_home(engine, settings, session, spec, args));
@@ -618,21 +618,34 @@ impl<E: Env> Worker<E> {
                 if !spec.has(flag::SCRIPT) || LongCommands::is_large(spec, args, item.raw.len, session) {
                     return send_on(*spec, session, out);
                 }
-                of_script = Some(self.run_script(
-                    context,
-                    session,
-                    connection,
-                    spec,
-                    (batch, item, batch_state),
-                    out,
-                ));
+                let command = (batch, item, batch_state);
+                let mut outcome =
+                    self.run_script(context, session, connection, (spec, GateMode::Shared), command, out);
+                if matches!(outcome, Outcome::NeedsGate) {
+                    outcome = self.outside_gate(inside, session, |session| {
+                        self.run_script(
+                            context,
+                            session,
+                            connection,
+                            (spec, GateMode::Exclusive),
+                            command,
+                            out,
+                        )
+                    });
+                }
+                return match outcome {
+                    Outcome::Elsewhere => send_on(*spec, session, out),
+                    Outcome::NeedsGate => {
+                        long_commands::gate_is_held(&self.shared, context, session, &resolved, out)
+                    }
+                    outcome => outcome,
+                };
             }
         }
         let may_move = std::mem::replace(&mut context.may_move, may_leave);
         context.first_key = batch.keys(item).first().copied();
-        let outcome = match (of_script, &resolved) {
-            (Some(outcome), _) => outcome,
-            (None, Ok(spec)) if spec.has(flag::DETACHES) => {
+        let outcome = match &resolved {
+            Ok(spec) if spec.has(flag::DETACHES) => {
                 self.run_detaching(context, session, connection, (spec, args), (batch, item), out)
             }
             _ => execute(context, session, &resolved, args, Some(batch.raw(item)), out),
@@ -644,18 +657,35 @@ impl<E: Env> Worker<E> {
                 let spec = resolved.as_ref().expect("a script's command was found");
                 send_on(*spec, session, out)
             }
-            Outcome::NeedsGate => {
-                inside.has_left = true;
-                inside.gate.leave();
-                self.commit_staged(session);
-                let raw = batch.raw(item);
-                let outcome =
-                    self.run_alone(context, session, connection, &resolved, args, raw, batch_state, out);
-                inside.gate.return_soon();
-                outcome
-            }
+            Outcome::NeedsGate => self.outside_gate(inside, session, |session| {
+                self.run_alone(
+                    context,
+                    session,
+                    connection,
+                    &resolved,
+                    args,
+                    batch.raw(item),
+                    batch_state,
+                    out,
+                )
+            }),
             outcome => outcome,
         }
+    }
+
+    /// Leaves the global lock for a command that takes it exclusively.
+    fn outside_gate(
+        &self,
+        inside: &mut Inside,
+        session: &mut Session,
+        run: impl FnOnce(&mut Session) -> Outcome,
+    ) -> Outcome {
+        inside.has_left = true;
+        inside.gate.leave();
+        self.commit_staged(session);
+        let outcome = run(session);
+        inside.gate.return_soon();
+        outcome
     }
 
     /// Runs the first command of a group, which reads what it needs from the disk while the others wait.
@@ -716,7 +746,13 @@ impl<E: Env> Worker<E> {
 
     /// Holds a reply back until the disk has what it says.
     #[cold]
-    fn answer_when_saved(&self, connection: &Connection<E>, emptied: Emptied, reply: Vec<u8>, written: u64) {
+    pub(super) fn answer_when_saved(
+        &self,
+        connection: &Connection<E>,
+        emptied: Emptied,
+        reply: Vec<u8>,
+        written: u64,
+    ) {
         let (inbox, client) = (self.inbox.clone(), connection.id);
         self.shared.persist.after_saving(Some(emptied), move || {
             inbox.post(WorkerMessage::Client(client, ClientMessage::Reply { bytes: reply, written }))

@@ -28,11 +28,14 @@ use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use storage::GateReader;
+use std::time::Duration;
+use storage::{GateClosed, GateReader, Keyspace};
 use tokio::sync::oneshot;
 
 /// How long a script holds up the other clients of its worker. Choice: as long as a command may ([`engine::keys::SizeLimit`]).
 const ON_WORKER_US: u64 = 250;
+/// A script that has moved for longer counts as a long command for [`super::low_load`]. Others move only because their worker has lost its core.
+const AWAY_FOR_LONG: Duration = Duration::from_millis(10);
 /// Room for commands and for replies that is kept between scripts.
 const KEPT_BYTES: usize = 64 << 10;
 
@@ -41,6 +44,14 @@ pub(super) struct Scripts<E: Env> {
     place: Cell<Place<E>>,
     /// How many have used keys on the worker. Its own statistics do not show that.
     pub with_keys: Cell<u64>,
+}
+
+/// How a script holds the global lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum GateMode {
+    Shared,
+    /// The worker itself has to be outside of it.
+    Exclusive,
 }
 
 enum Place<E: Env> {
@@ -73,6 +84,9 @@ struct Exit {
     gate: RefCell<GateReader>,
     ticks_max: Cell<u64>,
     has_moved: Cell<bool>,
+    keyspace: Arc<Keyspace>,
+    /// The script has the global lock exclusively.
+    has_closed_gate: Cell<bool>,
     /// Of the script that runs. `None`: there are no other threads, as in a simulation.
     yielder: Cell<Option<NonNull<Yielder<(), Leaving>>>>,
 }
@@ -96,7 +110,16 @@ impl Exit {
     fn enter_gate(&self) -> bool {
         self.gate.borrow_mut().enter().map(std::mem::forget).is_some()
     }
+    /// The same with the exclusive global lock.
+    fn close_gate(&self) -> Option<ManuallyDrop<GateClosed<'_>>> {
+        let closed = self.keyspace.gate().try_close()?;
+        self.has_closed_gate.set(true);
+        Some(ManuallyDrop::new(closed))
+    }
     fn leave_gate(&self) {
+        if self.has_closed_gate.take() {
+            self.keyspace.gate().open();
+        }
         self.gate.borrow_mut().stand_before().leave();
     }
 }
@@ -135,6 +158,8 @@ impl<E: Env> Runner<E> {
             gate,
             ticks_max: Cell::new(0),
             has_moved: Cell::new(false),
+            keyspace: shared.engine.keyspace.clone(),
+            has_closed_gate: Cell::new(false),
             yielder: Cell::new(None),
         });
         let mut local = Local::new(shared.env.rand(), worker.inbox.clone());
@@ -157,26 +182,45 @@ impl<E: Env> Runner<E> {
     }
 
     /// `of_batch` is used only before the script begins.
-    fn run(&mut self, client: &Arc<Client>, spec: &'static Spec, of_batch: NonNull<BatchState>) {
+    fn run(
+        &mut self,
+        client: &Arc<Client>,
+        spec: &'static Spec,
+        of_batch: NonNull<BatchState>,
+        mode: GateMode,
+    ) {
         let Runner { shared, functions, local, cached, exit, sample, raw, done, .. } = self;
         // SAFETY: the worker waits for this coroutine, which has not been suspended yet.
         let batch_state = cached.adopt(unsafe { of_batch.as_ref() });
-        let Some(batch_state) = &batch_state.filter(|_| exit.enter_gate()) else {
-            (self.outcome, done.is_data) = (Outcome::again_later(), false);
+        let closed = if mode == GateMode::Exclusive { exit.close_gate() } else { None };
+        let may_run = |batch_state: &BatchState| match mode {
+            GateMode::Shared => exit.enter_gate(),
+            GateMode::Exclusive => closed.is_some() && !batch_state.is_outdated(&shared.state),
+        };
+        let Some(batch_state) = &batch_state.filter(may_run) else {
+            exit.leave_gate();
+            let is_refused = mode == GateMode::Exclusive && closed.is_none();
+            self.outcome = if is_refused { Outcome::NeedsGate } else { Outcome::again_later() };
+            done.is_data = false;
             return;
         };
         let args: SmallVec<[&[u8]; 24]> = self.spans.iter().map(|span| span.of(raw)).collect();
         let stats = &shared.stats[3 * shared.inboxes.len() + self.worker];
         let looked_up = || stats.hits.get() + stats.misses.get();
         let (looked_up_before, written_before) = (looked_up(), done.session.written);
-        let mut host =
-            NodeHost { sample: Some(&*sample), ..NodeHost::new(functions, shared, client, batch_state) };
-        let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
-        context.may_move = true;
+        let mut host = NodeHost {
+            sample: Some(&*sample),
+            is_exclusive: closed.is_some(),
+            ..NodeHost::new(functions, shared, client, batch_state)
+        };
+        let mut context = batch_state.exec_context(shared, stats, local, &mut host, closed.as_deref());
+        context.may_move = closed.is_none();
         self.outcome = execute(&mut context, &mut done.session, &Ok(spec), &args, Some(raw), &mut done.reply);
         exit.leave_gate();
         (done.errand, done.term) = (host.errand.take(), batch_state.term);
-        done.is_data = looked_up() != looked_up_before || done.session.written != written_before;
+        done.emptied = host.emptied.take();
+        done.is_data =
+            closed.is_some() || looked_up() != looked_up_before || done.session.written != written_before;
         // W12. The batch looks after a script that has stayed.
         done.is_void = exit.has_moved.take() && batch_state.has_lost_lease(shared);
     }
@@ -201,7 +245,7 @@ impl<E: Env> Worker<E> {
         context: &mut ExecContext,
         session: &mut Session,
         connection: &Connection<E>,
-        spec: &'static Spec,
+        (spec, mode): (&'static Spec, GateMode),
         (batch, item, batch_state): (&Batch<E>, &Item, &BatchState),
         out: &mut Reply,
     ) -> Outcome {
@@ -222,7 +266,7 @@ impl<E: Env> Worker<E> {
         let has_threads = self.shared.env.has_side_threads();
         let mut running = Running::<E>::with_stack(stack, move |yielder, ()| {
             runner.exit.yielder.set(has_threads.then(|| yielder.into()));
-            runner.run(&client, spec, of_batch);
+            runner.run(&client, spec, of_batch, mode);
             runner
         });
         let mut runner = loop {
@@ -248,7 +292,14 @@ impl<E: Env> Worker<E> {
             context.local.staging = runner.local.staging.clone();
         }
         self.scripts.with_keys.update(|count| count + u64::from(runner.done.is_data));
-        out.raw(runner.done.reply.as_bytes());
+        match runner.done.emptied.take() {
+            Some(emptied) if !batch_state.has_lost_lease(&self.shared) => {
+                self.commit_staged(session);
+                self.answer_when_saved(connection, emptied, runner.done.reply.take(), session.written);
+                runner.outcome = Outcome::Later;
+            }
+            _ => out.raw(runner.done.reply.as_bytes()),
+        }
         if let Some(errand) = runner.done.errand.take() {
             connection.errand.set(Some(Box::new(errand)));
         }
@@ -263,7 +314,8 @@ impl<E: Env> Worker<E> {
         }
         // The values that it has waited for are in memory now. Any others it reads on the other thread.
         context.local.effects.guests.gives_up = false;
-        let outcome = self.run_script(context, session, connection, spec, (batch, item, batch_state), out);
+        let outcome =
+            self.run_script(context, session, connection, (spec, mode), (batch, item, batch_state), out);
         context.local.effects.guests.gives_up = true;
         outcome
     }
@@ -305,9 +357,14 @@ impl<E: Env> Worker<E> {
     async fn take_back_runner(
         self: Rc<Self>,
         running: ManuallyDrop<Running<E>>,
-        has_run: oneshot::Receiver<()>,
+        mut has_run: oneshot::Receiver<()>,
     ) {
-        has_run.await.expect("a thread of the pool does not panic");
+        loop {
+            match tokio::time::timeout(AWAY_FOR_LONG, &mut has_run).await {
+                Ok(result) => break result.expect("a thread of the pool does not panic"),
+                Err(_) => self.low_load().interrupt(),
+            }
+        }
         let mut running = ManuallyDrop::into_inner(running);
         let mut runner = running.resume(()).as_return().expect("a script moves once");
         let mut done = std::mem::replace(&mut runner.done, Done::new(0, Session::new(0)));
@@ -329,6 +386,10 @@ impl<E: Env> Worker<E> {
         self.stats().writes.add(u64::from(bytes.1 > 0));
         runner.clear();
         self.scripts.place.set(Place::Here(runner, running.into_stack()));
-        self.answer_long_command(done);
+        let (saved, is_saved) = oneshot::channel();
+        self.shared.persist.after_saving(done.emptied.take(), move || _ = saved.send(()));
+        if is_saved.await.is_ok() {
+            self.answer_long_command(done);
+        }
     }
 }

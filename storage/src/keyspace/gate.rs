@@ -18,7 +18,8 @@ const RESTS_MAX: u32 = 12;
 #[derive(Default)]
 pub struct Gate {
     shared: Arc<Shared>,
-    closing: Mutex<()>,
+    /// A closer has its turn. It is no mutex, since another thread may open the gate.
+    is_turn_taken: AtomicBool,
 }
 
 #[derive(Default)]
@@ -55,36 +56,59 @@ impl Gate {
     }
 
     /// Closes the gate and waits until every reader is out. The caller must not be inside with a reader of its own:
-    /// it would wait for itself. Closers queue behind each other. While a reader stays inside for long, the others are
+    /// it would wait for itself. Closers wait for each other. While a reader stays inside for long, the others are
     /// let in between the attempts.
     pub fn close(&self) -> GateClosed<'_> {
-        let turn = lock(&self.closing);
-        while !self.shut() {
+        while !self.take_turn() {
+            rest();
+        }
+        while !self.shut_for(true) {
             (0..RESTS_MAX).for_each(|_| rest());
         }
-        self.held(turn)
+        self.held()
     }
 
     /// As [`Gate::close`]; `None` when another thread closes the gate, or a reader stays inside for longer than about a
     /// millisecond.
     pub fn try_close(&self) -> Option<GateClosed<'_>> {
-        let turn = self.closing.try_lock().ok()?;
-        self.shut().then(|| self.held(turn))
+        self.try_shut(true).then(|| self.held())
     }
 
-    fn held<'a>(&'a self, turn: MutexGuard<'a, ()>) -> GateClosed<'a> {
+    fn take_turn(&self) -> bool {
+        self.is_turn_taken.compare_exchange(false, true, Ordering::Acquire, Ordering::Relaxed).is_ok()
+    }
+
+    /// Takes the turn, and keeps it if the gate could be shut.
+    fn try_shut(&self, is_for_all: bool) -> bool {
+        if !self.take_turn() {
+            return false;
+        }
+        let is_shut = self.shut_for(is_for_all);
+        if !is_shut {
+            self.open();
+        }
+        is_shut
+    }
+
+    fn held(&self) -> GateClosed<'_> {
         self.shared.is_held.store(true, Ordering::Relaxed);
-        GateClosed { gate: self, _turn: turn }
+        GateClosed { gate: self }
+    }
+
+    /// Takes the place of dropping a [`GateClosed`], on any thread.
+    #[doc(hidden)]
+    pub fn open(&self) {
+        self.shared.is_held.store(false, Ordering::Relaxed);
+        self.shared.closed.store(false, Ordering::Release);
+        self.is_turn_taken.store(false, Ordering::Release);
     }
 
     /// Waits until every reader that is inside now has been out once, but for patient ones. It does not wait for a reader that
     /// has the gate closed: then they are out.
     pub fn settle(&self) {
         loop {
-            if let Ok(_turn) = self.closing.try_lock()
-                && self.shut_for(false)
-            {
-                return self.shared.closed.store(false, Ordering::Release);
+            if self.try_shut(false) {
+                return self.open();
             }
             let is_out = |line: &Arc<Line>| line.is_patient || line.inside.load(Ordering::SeqCst) == 0;
             if self.is_closed() && lock(&self.shared.readers).iter().all(is_out) {
@@ -92,10 +116,6 @@ impl Gate {
             }
             rest();
         }
-    }
-
-    fn shut(&self) -> bool {
-        self.shut_for(true)
     }
 
     /// Keeps readers out and waits for those inside, patient ones too if so wanted; opens again and answers false if
@@ -152,13 +172,11 @@ impl Gate {
 /// Proof that no reader is inside; dropping it opens the gate.
 pub struct GateClosed<'a> {
     gate: &'a Gate,
-    _turn: MutexGuard<'a, ()>,
 }
 
 impl Drop for GateClosed<'_> {
     fn drop(&mut self) {
-        self.gate.shared.is_held.store(false, Ordering::Relaxed);
-        self.gate.shared.closed.store(false, Ordering::Release);
+        self.gate.open();
     }
 }
 

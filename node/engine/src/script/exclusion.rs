@@ -11,7 +11,6 @@ pub(super) struct Script<'a> {
     pub bounds: Bounds,
     /// Its text or an earlier run has shown that it needs the exclusive global lock.
     pub needs_gate: bool,
-    pub may_loop: bool,
     /// Of its declared keys.
     pub slots: &'a [Slot],
 }
@@ -53,8 +52,8 @@ pub(super) fn take<'g>(
         let is_far_off = keyspace.token().is_far_off();
         return Ok(if is_far_off { Taken::Not(Outcome::Elsewhere) } else { Taken::TakesTokenLater });
     }
-    // A worker neither waits for a slot, nor runs a loop that it could not give up.
-    if context.may_move && (is_for_token || script.may_loop) {
+    // A worker begins no such script that could not continue on another thread.
+    if context.may_move && context.local.scripts.aside.is_none() {
         return Ok(Taken::Not(Outcome::Elsewhere));
     }
     // Only side threads reserve keys.

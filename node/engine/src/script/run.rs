@@ -273,7 +273,6 @@ pub(crate) fn execute(
     let script = exclusion::Script {
         bounds: prepared.bounds(context, args)?,
         needs_gate: prepared.known.source.needs_gate().load(Ordering::Relaxed),
-        may_loop: prepared.known.source.may_loop(),
         slots: &slots,
     };
     let (token, wants_token) = match exclusion::take(context, session, &script)? {
