@@ -346,7 +346,8 @@ fn compare(step: &Step, shown: &Value, expected: &Value) -> Result<(), String> {
     let is_whole = pairs.len() == step.commands.len();
     for (place, (shown, expected)) in pairs.into_iter().enumerate() {
         let is_same = match (error_of(shown), error_of(expected)) {
-            (Some(shown), Some(expected)) => code_of(shown) == code_of(expected),
+            // Of several faults on different shards a router names any. One error of RedisJSON begins with `Err`.
+            (Some(shown), Some(expected)) => code_of(shown).eq_ignore_ascii_case(code_of(expected)),
             (None, None) if is_whole && step.is_unordered[place] => sorted(shown) == sorted(expected),
             // NaN differs from itself, but its text does not.
             (None, None) => {
