@@ -391,6 +391,23 @@ fn a_planned_failover_can_be_asked_for_at_any_node() {
 }
 
 #[test]
+fn d8_a_successor_knows_whether_its_primary_has_handed_over() {
+    for is_planned in [true, false] {
+        let mut world = World::created(3, 3);
+        let former = world.id(1);
+        let shard = world.topo(0).shard_of(former).unwrap().clone();
+        if is_planned {
+            assert_eq!(world.ask(0, Command::HandOver { shard: shard.id }), Ok(Outcome::Done));
+        } else {
+            world.kill(1);
+        }
+        world.run(5000);
+        assert!(world.serves(4));
+        assert_eq!(world.nodes[4].core.as_ref().unwrap().has_handed_over(former, shard.epoch), is_planned);
+    }
+}
+
+#[test]
 fn a_minority_stops_and_catches_up() {
     let mut world = World::created(3, 3);
     world.cut = vec![0, 1];

@@ -331,9 +331,9 @@ fn a_place_that_has_lost_objects_gets_a_new_base() {
 #[test]
 fn a_loss_that_is_seen_without_a_lease_is_not_forgotten() {
     let place = Place::new();
-    let nodes = Cluster::new().shards(3).args(&place.args(&[])).start();
+    let nodes = Cluster::new().shards(3).args(&place.args(&["--cluster-node-timeout", "4000"])).start();
     let (server, shard) = (&nodes[0].server, nodes[0].client().run("CLUSTER MYSHARDID"));
-    nodes[0].client().ok("SET b 1");
+    nodes[0].insist("SET b 1");
     place.reaches(nodes[0].client(), &[]);
     let logs = place.objects(&format!("{shard}/log/"))[0].parent().unwrap().to_owned();
     server.freeze();

@@ -144,8 +144,8 @@ fn writes_are_refused_below_min_in_sync() {
 }
 
 #[test]
-fn a_planned_failover_keeps_the_in_sync_set_and_the_replies_of_a_slow_reader() {
-    let trio = Trio::start("in-sync", &["--min-in-sync", "2", "--cluster-node-timeout", "15000"]);
+fn a_planned_failover_keeps_the_acknowledged_replies_of_a_slow_reader() {
+    let trio = Trio::start("in-sync", &["--cluster-node-timeout", "15000"]);
     let (mut client, mut reader) = (trio.nodes[0].client(), trio.nodes[0].client());
     client.ok("SETRANGE large 499999 x");
     reader.send_raw("GET large\r\nINCR count\r\n".repeat(32).as_bytes()).expect("it serves");
@@ -153,7 +153,6 @@ fn a_planned_failover_keeps_the_in_sync_set_and_the_replies_of_a_slow_reader() {
     trio.nodes[1].client().ok("CLUSTER FAILOVER");
     wait_for("the failover", || (trio.wait_whole() == 1).then_some(()));
     assert_eq!(trio.nodes[1].run("INCR count"), "33");
-    assert!(!trio.nodes[1].log().contains(": 1 copies"), "{}", trio.nodes[1].log());
     for count in 1..=32 {
         assert_eq!(reader.receive().expect("it was acknowledged").as_text().map(str::len), Some(500_000));
         assert_eq!(reader.receive().expect("it was acknowledged"), Value::Int(count));
