@@ -389,12 +389,20 @@ fn a_server_without_files_goes_back_to_a_moment_only_once() {
     assert_eq!(place.json("history", &["old"])["writes"].as_array().unwrap().len(), 1);
     server.client().ok("SET old wrong");
     server.shut_down("");
-    server.restart(&place.args(&["--restore-from", &place.url, "--restore-at", &moment]));
+    let args = place.args(&["--restore-from", &place.url, "--restore-at", &moment]);
+    let old_tables = place.objects("/slots/");
+    server.restart(&args);
     waits_for_state(&server, "ok");
     server.client().ok("SET new 2");
     server.shut_down("");
     server.start_again();
     assert_eq!(server.run("MGET old new"), "1 2");
+    server.shut_down("");
+    for table in place.objects("/slots/").iter().filter(|table| !old_tables.contains(table)) {
+        std::fs::write(table, "damaged").unwrap();
+    }
+    let (_, log) = server.restart_to_fail(&args);
+    assert!(log.contains("restore-from has failed") && log.contains("/slots/"), "{log}");
 }
 
 #[test]

@@ -132,7 +132,9 @@ async fn has_gone_on<E: Env>(
     };
     let id = Identity::default().id(shared).await?;
     let is_owner = place.owners().await?.last().is_some_and(|owner| owner.id == id);
-    Ok(is_owner && moment == Moment::At(at) && newest_moment(backup) > end)
+    // A damaged table hides its moments from the windows.
+    let has_newer = newest_moment(backup) > end || backup.damaged_tables.keys().any(|name| name.stamp > end);
+    Ok(is_owner && moment == Moment::At(at) && has_newer)
 }
 
 fn newest_moment(backup: &Backup) -> Stamp {
