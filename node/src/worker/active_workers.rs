@@ -92,8 +92,9 @@ struct Judge {
     /// When the period began, and what all workers together had spent by then.
     begun: Mono,
     before: Spent,
-    /// Periods in a row in which they queued, and those in which the workers that serve had too much to do, less the others.
+    /// Periods in a row in which they queued.
     queued: u32,
+    /// Rises in each period in which the active workers were saturated, and falls in any other.
     saturated: u32,
     /// Periods until they may be gathered, or for which they are.
     left: u32,

@@ -13,9 +13,9 @@ use std::time::Duration;
 /// Percentage of one core that all workers together stay below for the load to become low, and for it to stay so.
 const RAN_MAX: u64 = 50;
 const RAN_MAX_WHILE_LOW: u64 = 65;
-/// For so long nothing must have spoken against it.
+/// The load counts as low after this time below the limits, without an interruption.
 const CALM: Duration = Duration::from_secs(1);
-/// A shorter period goes on.
+/// The load is measured over at least this time.
 const PERIOD_MIN: Duration = Duration::from_millis(50);
 /// Choice: moving so many takes a few milliseconds.
 const CLIENTS_MAX: usize = 500;

@@ -3,7 +3,7 @@
 use proto::Mono;
 use std::time::Duration;
 
-/// Between two rounds that look at idle connections too. A node at rest has one round a second, and each of these must.
+/// Between two rounds that look at idle connections too. A node at rest has one round a second, and each of these looks at all.
 const ALL_AFTER: Duration = Duration::from_millis(900);
 
 /// The places of connections that have ended are used again.

@@ -281,7 +281,7 @@ impl<E: Env> Worker<E> {
 
     /// Clients and monitors ask for the topology when a node has failed. The reply shows no data, so it neither waits for in-sync
     /// replicas nor is dropped when the lease ends. Other subcommands, such as CLUSTER COUNTKEYSINSLOT, may show data.
-    /// So it is with PING, by which an in-sync replica begins to follow a new primary.
+    /// PING must not wait either: an in-sync replica sends it before it can follow a new primary.
     #[inline(never)]
     fn asks_only_about_nodes(&self, batch: &Batch<E>, items: &[Item]) -> bool {
         const NAMES: [&str; 5] =
