@@ -79,6 +79,21 @@ fn a_start_with_a_wrong_clock_or_from_old_files_in_a_cut_leaves_no_harm() {
 }
 
 #[test]
+fn regions_whose_clocks_stay_apart_recover_from_a_start_in_the_future() {
+    for region in [0, 1] {
+        let plan = Plan {
+            regions: vec![Region { shards: 0, skew_ms: 0 }, Region { shards: 0, skew_ms: 25_000 }],
+            ..two_servers(vec![
+                (1000, Fault::Cut { from: 0, to: 1, is_one_way: false }),
+                (100, Fault::WrongClock { region, ahead_ms: 365 * 86_400_000, restarts: true }),
+                (100, Fault::Repair),
+            ])
+        };
+        assert_eq!(run(&plan).failures, [""; 0], "region {region}");
+    }
+}
+
+#[test]
 fn a_region_that_is_full_or_away_for_long_loses_no_addition() {
     let faults = vec![(1000, Fault::Away(1)), (5000, Fault::Full { region: 0, evicts: true })];
     assert_eq!(run(&two_servers(faults)).failures, [""; 0]);

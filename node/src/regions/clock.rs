@@ -27,6 +27,7 @@ impl Reading {
     fn next(self, system: i64, others: &[Reading], ahead_max: i64) -> Reading {
         let used = if agree(system, self.used) { system } else { self.used };
         let find = |is_it: &dyn Fn(&Reading) -> bool| others.iter().find(|other| is_it(other));
+        let is_near_another = |time: i64| others.iter().any(|other| (time - other.used).abs() <= ahead_max);
         let (used, is_confirmed) = if find(&|other| agree(other.system, system)).is_some() {
             (system, true)
         } else if let Some(other) = find(&|other| agree(other.used, system)) {
@@ -39,6 +40,9 @@ impl Reading {
             )
         } else if let Some(other) = find(&|other| other.is_confirmed && !self.is_confirmed) {
             (other.used, true)
+        } else if !self.is_confirmed && is_near_another(system) && !is_near_another(used) {
+            // The clock was wrong at the start, and has been corrected.
+            (system, false)
         } else {
             let gives_way = |other: &Reading| {
                 other.is_confirmed == self.is_confirmed && (0..=ahead_max).contains(&(used - other.used))
@@ -76,8 +80,15 @@ pub(super) fn steer<E: Env>(shared: &Shared<E>, is_sender: bool) {
 }
 
 /// Whether another region has agreed with the time that this node uses.
-pub(super) fn is_confirmed<E: Env>(shared: &Shared<E>) -> bool {
+fn is_confirmed<E: Env>(shared: &Shared<E>) -> bool {
     lock(&shared.regions.clocks).own.is_some_and(|own| own.is_confirmed)
+}
+
+/// Whether this node's time is confirmed, or another region uses it too. Two regions whose system clocks stay apart never confirm one.
+pub(super) fn is_common<E: Env>(shared: &Shared<E>) -> bool {
+    let clocks = lock(&shared.regions.clocks);
+    let Some(own) = clocks.own else { return false };
+    own.is_confirmed || clocks.others.values().any(|(other, _)| agree(other.used, own.used))
 }
 
 /// How far the system's clock is ahead of the time that this node uses.
@@ -154,6 +165,16 @@ mod tests {
                 [right, right],
             ];
             assert_eq!(used(&steps), [[0, 0]; 7]);
+        }
+    }
+
+    #[test]
+    fn a_wrong_start_is_corrected_although_the_clocks_stay_apart() {
+        for (other, own) in [(0, 25_000), (25_000, 0), (0, -3000), (-3000, 0)] {
+            for error in [YEAR, -YEAR, 30_000] {
+                let steps = [Some(own), None, Some(own + error), Some(own)].map(|own| [Some(other), own]);
+                assert_eq!(used(&steps)[3], [other.min(own); 2], "{other} {own} {error}");
+            }
         }
     }
 

@@ -126,7 +126,7 @@ fn drop_ledgers<E: Env>(shared: &Shared<E>) {
 /// Other regions refuse later stamps. `None`: it may be this node's clock that is wrong.
 fn stamp_limit<E: Env>(shared: &Shared<E>) -> Option<WallMs> {
     let limit = shared.env.now().wall.0.saturating_add_unsigned(shared.settings().engine.region_clock_max_ms);
-    clock::is_confirmed(shared).then_some(WallMs(limit))
+    clock::is_common(shared).then_some(WallMs(limit))
 }
 
 impl<E: Env> Upkeep<E> {
