@@ -61,6 +61,9 @@ pub struct Core {
     pub(crate) vitals: Vitals,
     pub(crate) next_vitals: Mono,
     pub(crate) vitals_until: Mono,
+    /// Since when this replica has had no copy with which it could take over, and whether its vitals say so.
+    pub(crate) no_copy_since: Option<Mono>,
+    pub(crate) reports_no_copy: bool,
 }
 
 /// What a node knows when it starts.
@@ -112,6 +115,8 @@ impl Core {
             stopped: Vec::new(),
             next_self_check: now.mono,
             vitals: Vitals::default(),
+            no_copy_since: None,
+            reports_no_copy: false,
             next_vitals: Mono(0),
             vitals_until: Mono(0),
             marks: Marks::default(),
@@ -320,7 +325,7 @@ impl Core {
             HandOver { shard, tenure } => self.on_hand_over(now, from, shard, tenure, out),
             HandOverRefused { shard, reason } => self.on_hand_over_refused(shard, reason, out),
             StepAside { tenure } => self.on_step_aside(tenure, out),
-            Vitals { bits, .. } => self.on_vitals(from, crate::care::Vitals(bits)),
+            Vitals { bits, numbers } => self.on_vitals(from, crate::care::Vitals(bits), numbers[0] == 1),
             StandIn { shard, tenure } if !self.record.topology.is_guest(from) => {
                 self.on_stand_in(now, shard, tenure, out)
             }
@@ -410,6 +415,11 @@ impl Core {
             self.address.ip = ip;
         }
         self.next_self_check = now.mono;
+    }
+
+    /// D18, D19
+    pub(crate) fn has_current_copy(&self, now: Mono) -> bool {
+        self.position.epoch != Epoch(0) && self.is_fresh(now)
     }
 
     /// D19: whether our copy followed its primary lately enough to take its place.

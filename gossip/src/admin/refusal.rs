@@ -120,7 +120,9 @@ impl fmt::Display for Refusal {
             }
             SlotsOverlap(slot) => return write!(f, "ERR Both clusters assign slot {slot}"),
             Sealed => "ERR This node is joining another cluster",
-            MeetTimeout => "ERR No answer from that node; check address and cluster bus port",
+            MeetTimeout => {
+                "ERR No answer from that node; check address and cluster bus port, and cluster-secret"
+            }
             JoinVoid => "ERR The other cluster has refused or removed this node; MEET again",
             HoldsKeys => "ERR CLUSTER RESET can't be called with master nodes containing keys",
             Twin => "ERR This process runs on a copy of the directory of another node; see CLUSTER EXPLAIN",

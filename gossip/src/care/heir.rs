@@ -11,6 +11,7 @@ pub(crate) enum Unfit {
     Silent,
     NoFailover,
     NotInSync,
+    NoCopy,
     Rests,
     Ill,
     Guest,
@@ -22,6 +23,9 @@ impl fmt::Display for Unfit {
             Unfit::Silent => "does not answer",
             Unfit::NoFailover => "has cluster-replica-no-failover yes or replica-priority 0",
             Unfit::NotInSync => "is not in the in-sync set",
+            Unfit::NoCopy => {
+                "has not finished a sync, or has had no link to its primary for too long (its log says why)"
+            }
             Unfit::Rests => "rests or is drained",
             Unfit::Ill => "is ill itself",
             Unfit::Guest => "joined by itself, and no member has agreed to it yet",
@@ -41,6 +45,8 @@ impl Core {
             Some(Unfit::NoFailover)
         } else if shard.strict && !shard.in_sync.iter().any(|copy| copy.node == node) {
             Some(Unfit::NotInSync)
+        } else if self.is_without_copy(node) {
+            Some(Unfit::NoCopy)
         } else {
             None
         }

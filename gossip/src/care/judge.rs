@@ -12,7 +12,7 @@ use crate::quorum::Role;
 use crate::topology::{SETTINGS_MAX, Topology};
 use crate::wire::Message;
 use proto::{Epoch, Mono, NodeId, Now, ShardId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ use std::time::Duration;
 pub(crate) struct Care {
     /// What nodes that are ill have said of themselves.
     ills: BTreeMap<NodeId, Vitals>,
+    /// Replicas that have said that they have no copy with which they could take over.
+    without_copy: BTreeSet<NodeId>,
     /// Since when those that rest have been well.
     well: BTreeMap<NodeId, Mono>,
     /// V5: nothing is done before.
@@ -42,6 +44,7 @@ impl Care {
     pub fn new(after: Mono) -> Care {
         Care {
             ills: BTreeMap::new(),
+            without_copy: BTreeSet::new(),
             well: BTreeMap::new(),
             next_act: after,
             asked: BTreeMap::new(),
@@ -56,6 +59,8 @@ impl Care {
 /// So often a node says at once that it is well again. After that it repeats it once in as many periods, since the leader may have been
 /// cut off from it: a leader takes a node for ill until it hears otherwise.
 const REPEATS: u32 = 10;
+/// A replica says that it has no copy after this time. Choice: most first syncs are over by then.
+const FIRST_SYNC: Duration = Duration::from_secs(5);
 /// A day: who falls ill again within it stays away for longer.
 const RELAPSE: Duration = Duration::from_secs(24 * 3600);
 
@@ -73,26 +78,59 @@ impl Core {
     pub(crate) fn on_own_vitals(&mut self, now: Now, vitals: Vitals) {
         if vitals != self.vitals {
             self.vitals = vitals;
-            self.next_vitals = now.mono;
-            self.vitals_until = now.mono + self.times.vitals_period * REPEATS;
+            self.repeat_vitals(now.mono);
+        }
+    }
+
+    fn repeat_vitals(&mut self, now: Mono) {
+        self.next_vitals = now;
+        self.vitals_until = now + self.times.vitals_period * REPEATS;
+    }
+
+    /// Whether a replica is known to have no copy that a failover would accept (D18, D19). Only the leader knows that of others.
+    pub(crate) fn is_without_copy(&self, node: NodeId) -> bool {
+        if node == self.record.node {
+            return self.reports_no_copy;
+        }
+        matches!(&self.role, Role::Leader(leader) if leader.care.without_copy.contains(&node))
+    }
+
+    /// In a strict shard the in-sync set tells instead.
+    fn judge_own_copy(&mut self, now: Mono) {
+        let (topo, me) = (&self.record.topology, self.record.node);
+        let lacks_copy = !self.has_current_copy(now)
+            && topo.shard_of(me).is_some_and(|s| s.primary.node != me && !s.strict && topo.has_slots(s.id));
+        self.no_copy_since = lacks_copy.then(|| self.no_copy_since.unwrap_or(now));
+        let reports_no_copy = self.no_copy_since.is_some_and(|since| now >= since + FIRST_SYNC);
+        if reports_no_copy != self.reports_no_copy {
+            self.reports_no_copy = reports_no_copy;
+            self.repeat_vitals(now);
         }
     }
 
     /// Tells the leader how this node fares: when that changes, then for as long as it is ill and some times more, and now and then.
     pub(crate) fn tick_vitals(&mut self, now: Now, out: &mut Vec<Effect>) {
+        self.judge_own_copy(now.mono);
         if now.mono < self.next_vitals {
             return;
         }
         let Some(leader) = self.leader() else { return };
-        let is_said = self.vitals.is_well() && now.mono >= self.vitals_until;
+        let is_said = self.vitals.is_well() && !self.reports_no_copy && now.mono >= self.vitals_until;
         self.next_vitals = now.mono + self.times.vitals_period * if is_said { REPEATS } else { 1 };
         if leader != self.record.node {
-            self.send(leader, Message::Vitals { bits: self.vitals.0, numbers: [0; 8] }, out);
+            let mut numbers = [0; 8];
+            numbers[0] = self.reports_no_copy.into();
+            self.send(leader, Message::Vitals { bits: self.vitals.0, numbers }, out);
         }
     }
 
-    pub(crate) fn on_vitals(&mut self, from: NodeId, vitals: Vitals) {
+    pub(crate) fn on_vitals(&mut self, from: NodeId, vitals: Vitals, is_without_copy: bool) {
         let Role::Leader(leader) = &mut self.role else { return };
+        if is_without_copy {
+            leader.care.without_copy.insert(from);
+        } else {
+            leader.care.without_copy.remove(&from);
+        }
         if vitals.is_well() {
             leader.care.ills.remove(&from);
         } else {
@@ -118,6 +156,7 @@ impl Core {
     pub(crate) fn judge_ills(&mut self, now: Now, topo: &Topology, out: &mut Vec<Effect>) -> bool {
         let Role::Leader(leader) = &mut self.role else { return false };
         leader.care.ills.retain(|node, _| topo.member(*node).is_some());
+        leader.care.without_copy.retain(|node| topo.member(*node).is_some());
         if self.let_return(now, topo, out) {
             return true;
         }

@@ -14,6 +14,7 @@ mod rest;
 mod roles;
 mod vitals;
 
+pub(crate) use heir::Unfit;
 pub(crate) use judge::Care;
 pub use rest::{Drained, Rest, drain_setting};
 pub use vitals::{Pulse, Sample, Vitals};

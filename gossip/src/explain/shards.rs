@@ -1,7 +1,7 @@
 //! Whether shards are served, why not, and what would follow if a primary failed.
 
 use super::{Report, Severity};
-use crate::care::Heal;
+use crate::care::{Heal, Unfit};
 use crate::topology::Shard;
 use proto::view::Health;
 use proto::{NodeId, Slot};
@@ -38,6 +38,11 @@ impl Report<'_> {
             let why = self.why_unable(shard, &replicas);
             let text = format!("If {primary} fails, no replica can take its place at once: {why}");
             self.add(Severity::Warning, "no-candidate", &subject, text);
+        } else {
+            for replica in replicas.iter().filter(|m| self.core.unable(shard, **m) == Some(Unfit::NoCopy)) {
+                let name = self.topo.place_of(*replica);
+                self.add(Severity::Warning, "not-synced", &name, format!("{name} {}", Unfit::NoCopy));
+            }
         }
         self.place(shard, &subject);
     }
@@ -70,6 +75,15 @@ impl Report<'_> {
         if let Some(wait) = self.core.waits(self.now.mono).iter().find(|w| w.shard == shard.id) {
             let remedy = match (wait.refused.is_empty(), wait.unreached.is_empty()) {
                 (false, _) => "CLUSTER FAILOVER TAKEOVER".into(),
+                (true, true) if !self.topo.has_slots(shard.id) => {
+                    // Replicas go before their primary.
+                    let replica = shard.members.iter().find(|m| **m != shard.primary.node);
+                    format!(
+                        "shoal-cli cluster del-node {} {}",
+                        self.here(),
+                        replica.unwrap_or(&shard.primary.node)
+                    )
+                }
                 (true, true) => format!("shoal-cli cluster fix {}", self.here()),
                 (true, false) => String::new(),
             };
@@ -81,6 +95,10 @@ impl Report<'_> {
         let is_online = self.core.membership().health(shard.primary.node) == Health::Online;
         let (code, text) = match self.core.failover_stage(self.now, at) {
             None if is_online => return false,
+            None if !self.core.has_quorum() => (
+                "primary-down",
+                format!("{primary} does not answer. It cannot be replaced until most voters are back"),
+            ),
             None => (
                 "primary-down",
                 format!(

@@ -17,6 +17,7 @@ pub fn unserved(topology: &Topology, wait: &Wait) -> String {
     };
     text += &match wait.awaited.is_empty() {
         true => ": no node has a copy that is known to be complete.".to_string(),
+        false if slots.is_empty() => format!(": it waits for {}.", names(&wait.awaited)),
         false => format!(": they wait for {}.", names(&wait.awaited)),
     };
     for node in &wait.unreached {
@@ -29,7 +30,9 @@ pub fn unserved(topology: &Topology, wait: &Wait) -> String {
     }
     if !wait.refused.is_empty() {
         let may_lack = names(&wait.refused);
-        text += &format!(" {may_lack} may lack writes; CLUSTER FAILOVER TAKEOVER there accepts their loss.");
+        text += &format!(
+            " {may_lack} may lack writes, or even all keys; CLUSTER FAILOVER TAKEOVER there accepts their loss."
+        );
     } else if wait.unreached.is_empty() {
         text += match slots.is_empty() {
             true => " If that is lost for good, remove it: shoal-cli cluster del-node.",

@@ -46,7 +46,7 @@ impl Core {
                 .is_none()
                 .then_some("This node was a primary. The voters have yet to say who serves its slots");
         }
-        if self.position.epoch == Epoch(0) || !self.is_fresh(now) {
+        if !self.has_current_copy(now) {
             return Some("This replica has no copy with which it could take over");
         }
         let is_far =

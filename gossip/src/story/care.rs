@@ -232,6 +232,27 @@ fn explain_knows_what_a_loss_would_do() {
 }
 
 #[test]
+fn explain_knows_of_replicas_that_have_no_copy() {
+    let mut world = World::created(1, 2);
+    let loss = Question::LossOfNode(world.id(0));
+    world.step(1, Event::Position(Position::default()));
+    world.run(6000);
+    assert_eq!(world.codes(0, Question::All), ["not-synced"]);
+    assert_eq!(world.codes(0, loss.clone()), ["failover", "survives"]);
+    world.step(2, Event::Position(Position::default()));
+    world.run(6000);
+    for at in 0..3 {
+        assert_eq!(world.codes(at, Question::All), ["no-candidate"]);
+        assert_eq!(world.codes(at, loss.clone()), ["no-candidate"]);
+    }
+    for replica in [1, 2] {
+        world.step(replica, Event::Position(world.nodes[replica].position));
+    }
+    world.run(200);
+    assert_eq!(world.codes(0, Question::All), ["well"]);
+}
+
+#[test]
 fn without_a_leader_each_node_says_what_it_sees() {
     let mut world = World::created(3, 0);
     world.kill(0);

@@ -172,7 +172,8 @@ pub enum Message {
     Unserved {
         waits: Vec<Wait>,
     },
-    /// How a node fares, for the leader: [`crate::care::Vitals`], and eight numbers that mean nothing yet.
+    /// How a node fares, for the leader: [`crate::care::Vitals`], and eight numbers. The first is 1 for a replica that has no copy
+    /// with which it could take over. The others mean nothing yet.
     Vitals {
         bits: u64,
         numbers: [u32; 8],
