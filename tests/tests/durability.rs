@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tests::cluster_node::ClusterNode;
 use tests::{Client, Server, Value, wait_for};
 
 /// A primary, its replica and a witness.
@@ -257,4 +258,24 @@ fn a_script_without_end_costs_no_lease() {
         assert!(is_ok(&reply), "the primary serves: {reply:?}");
         uptime().filter(|now| *now >= began + 4)
     });
+}
+
+#[test]
+fn the_append_only_file_that_writes_wait_for_cannot_be_turned_off() {
+    let nodes = tests::Cluster::new().args(&["--durability", "in-sync-fsync", "--appendonly", "yes"]).start();
+    let mut client = nodes[0].client();
+    assert!(client.run("CONFIG SET appendonly no").contains("in-sync-fsync needs appendonly yes"));
+    client.ok("SET key 1");
+    assert_eq!(client.info("aof_enabled"), "1");
+}
+
+#[test]
+fn check_warns_of_mixed_durability_and_of_primaries_without_a_replica() {
+    let start = |durability| ClusterNode::start_with("", &["--durability", durability]);
+    let nodes = ["in-sync", "async", "async"].map(start);
+    let [a, b, c] = nodes.each_ref().map(ClusterNode::address);
+    tests::cli::succeeds(tests::cli::cluster(&[], &["create", &a, &b, &c, "--yes"]));
+    let told = tests::cli::succeeds(tests::cli::cluster(&[], &["check", &a]));
+    assert!(told.contains("[WARNING] Directive durability differs"), "{told}");
+    assert!(told.contains(&format!("[WARNING] {b} has no replica")), "{told}");
 }

@@ -44,6 +44,13 @@ pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
     }
     let mut found = look(&nodes)?;
     found.warnings.extend(versions::difference(&known));
+    for primary in nodes.primaries().filter(|node| !node.slots.is_empty()) {
+        if nodes.replicas_of(&primary.id).next().is_none() {
+            found
+                .warnings
+                .push(format!("{} has no replica, so nothing can replace it if it fails.", primary.address));
+        }
+    }
     found.warnings.iter().chain(&super::differences::find(&nodes)).for_each(|w| out.warn(w));
     out.set("problems", found.problems.clone());
     if found.problems.is_empty() {

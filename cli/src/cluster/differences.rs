@@ -1,6 +1,6 @@
-//! Users and libraries that are not the same at all nodes, for `cluster check`. Only their names are shown.
+//! Users, libraries and directives that are not the same at all nodes, for `cluster check`. Only their names are shown.
 
-use super::nodes::{Node, Nodes, call};
+use super::nodes::{Node, Nodes, call, setting};
 use super::{AdminError, Result};
 use crate::client::Client;
 use proto::resp::Value;
@@ -22,6 +22,7 @@ pub fn find(nodes: &Nodes) -> Vec<String> {
     [
         of_kind(nodes, living(), "User", users),
         of_kind(nodes, living().filter(has_slots), "Library", libraries),
+        of_kind(nodes, living().filter(has_slots), "Directive", directives),
     ]
     .concat()
 }
@@ -80,6 +81,11 @@ fn users(client: &mut Client) -> Result<Texts> {
 fn without_default_flag(line: &[u8]) -> Vec<u8> {
     let rules = line.split(|c| *c == b' ').skip(2).filter(|word| *word != b"sanitize-payload");
     rules.collect::<Vec<_>>().join(&b' ')
+}
+
+/// A failover to a node with another value would silently change what clients can rely on.
+fn directives(client: &mut Client) -> Result<Texts> {
+    Ok(Texts::from([("durability".into(), setting(client, "durability")?.into())]))
 }
 
 fn libraries(client: &mut Client) -> Result<Texts> {

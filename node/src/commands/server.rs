@@ -312,6 +312,11 @@ fn checked<E: Env>(cx: &HostCx<E>, config: &Config) -> Result<(Pairs, Config), E
         pairs.push((directive.name, words));
     }
     pairs.iter().try_for_each(|(name, _)| super::changes::admit(cx, name, &next))?;
+    if cx.shared().settings().is_cluster && pairs.iter().any(|(name, _)| *name == "appendonly") {
+        crate::config::NodeSettings::from(&next).check_durability().map_err(|why| {
+            Error::err(&format!("CONFIG SET failed (possibly related to argument 'appendonly') - {why}"))
+        })?;
+    }
     Ok((pairs, next))
 }
 

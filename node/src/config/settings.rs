@@ -261,9 +261,7 @@ impl NodeSettings {
     /// For a node of a cluster.
     pub(crate) fn check_durability(&self) -> Result<(), String> {
         if self.durability == Durability::InSyncFsync && !self.appendonly {
-            return Err(
-                "durability in-sync-fsync needs appendonly yes: there is nothing to sync without".into()
-            );
+            return Err("durability in-sync-fsync needs appendonly yes".into());
         }
         Ok(())
     }
