@@ -182,7 +182,7 @@ fn list(found: &Json, out: &Output) -> Result<()> {
         let line = format!("Can be restored: {} to {}", time(&window["from_ms"]), time(&window["to_ms"]));
         let shards = if shards == 1 { "1 shard".into() } else { format!("{shards} shards") };
         out.say(if at + 1 == windows.len() {
-            format!("{line} ({}). {shards}, {size}", age(&window["to_ms"]))
+            format!("{line} ({}). {shards}, {size} in the newest bases", age(&window["to_ms"]))
         } else {
             line
         });
@@ -235,10 +235,11 @@ fn history(found: &Json, out: &Output) -> Result<()> {
 
 fn verified(found: &Json, out: &Output) {
     ["objects", "compared"].into_iter().for_each(|name| out.set(name, found[name].clone()));
-    out.done(format!(
-        "{} objects are intact, and the logs can be replayed. {} bases equal the replay up to them.",
-        found["objects"], found["compared"]
-    ));
+    let comparison = match found["compared"].as_u64() {
+        Some(0) => "There is no later base to compare the result with yet".into(),
+        _ => format!("{} bases equal the replay up to them", found["compared"]),
+    };
+    out.done(format!("{} objects are intact, and the logs can be replayed. {comparison}.", found["objects"]));
 }
 
 /// The files get their names only when all are there, as with `cluster backup`.

@@ -99,7 +99,7 @@ fn print(what: &str) -> ExitCode {
 fn check(config: node::Config) -> ExitCode {
     match node::node::check(Real::new(Arc::new(RealDisk::new("."))), config) {
         Ok(warnings) => {
-            warnings.iter().for_each(|text| eprintln!("{text}"));
+            warnings.iter().for_each(|text| eprintln!("Warning: {text}"));
             println!("The configuration is valid.");
             ExitCode::SUCCESS
         }

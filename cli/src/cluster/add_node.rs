@@ -51,7 +51,7 @@ pub fn run(
     }
     if let Some(primary) = primary {
         call(&mut client, &["CLUSTER", "REPLICATE", &primary.id])?;
-        wait("the replica to follow", PATIENCE, || {
+        wait(&super::create::sync_of(new), PATIENCE, || {
             Ok(text(&mut client, &["INFO", "replication"])?.contains("master_link_status:up"))
         })?;
         out.done(format!("{new} ({id}) follows {}.", primary.address));

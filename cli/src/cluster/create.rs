@@ -90,12 +90,12 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
         bar.inc(1);
     }
     for client in &mut clients {
-        let address = client.address.clone();
-        wait(&format!("{address} to serve"), PATIENCE, || {
-            let state = text(client, &["CLUSTER", "INFO"])?;
+        wait(&format!("{} to serve", client.address), PATIENCE, || {
+            Ok(text(client, &["CLUSTER", "INFO"])?.contains("cluster_state:ok"))
+        })?;
+        wait(&sync_of(&client.address), PATIENCE, || {
             let role = text(client, &["INFO", "replication"])?;
-            Ok(state.contains("cluster_state:ok")
-                && (role.contains("role:master") || role.contains("master_link_status:up")))
+            Ok(role.contains("role:master") || role.contains("master_link_status:up"))
         })?;
         bar.inc(1);
     }
@@ -111,6 +111,13 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
     let replicas = addresses.len() - primaries;
     out.done(format!("A cluster of {primaries} primaries and {replicas} replicas serves."));
     Ok(())
+}
+
+/// What has timed out if a replica's link does not come up.
+pub(super) fn sync_of(replica: &Address) -> String {
+    format!(
+        "{replica} to sync with its primary. Its log says why. If the primary has a password, the replica needs masterauth"
+    )
 }
 
 pub fn same_id(first: &Address, second: &Address, id: &str) -> AdminError {
@@ -143,7 +150,9 @@ fn check_empty(client: &mut Client) -> Result<()> {
     let nodes = describe(client)?;
     let keys = call(client, &["DBSIZE"])?.as_int().unwrap_or(0);
     if nodes.len() != 1 || nodes[0].slot_count() > 0 || keys > 0 {
-        return refuse("is not empty: it knows other nodes, owns slots or holds keys.");
+        return refuse(
+            "is not empty: it knows other nodes, owns slots or holds keys. If an earlier create has failed, send CLUSTER RESET HARD to each node.",
+        );
     }
     Ok(())
 }

@@ -123,7 +123,8 @@ fn plan<'n>(
     if !lost.is_empty() {
         out.caution(format!(
             "All keys in slots {} are lost with these nodes. If one of them can be started again, do that instead: a node \
-             that comes back later deletes what it has in these slots.",
+             that comes back later deletes what it has in these slots. If you have a backup, restore a moment from before the failure \
+             afterwards, with shoal-cli cluster restore --keep.",
             text(lost)
         ));
     }

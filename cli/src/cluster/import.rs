@@ -203,7 +203,7 @@ fn source(from: &Address, login: &Login, import: &Options) -> Result<Source> {
             primary.databases.keys().filter(|db| **db != 0).map(|db| format!("db{db}")).collect();
         if !others.is_empty() {
             return Err(AdminError::Refused(format!(
-                "Nothing was changed: a cluster has one database, and {} has keys in others ({}). To copy one of them \
+                "Nothing was changed: import copies only one database, and {} has keys in others ({}). To copy one of them \
                  and leave the others out: --from-db N",
                 primary.address,
                 others.join(", ")

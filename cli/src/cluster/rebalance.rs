@@ -233,7 +233,7 @@ fn memory(clients: &mut [Client], out: &Output) -> Result<Vec<Owned>> {
             Some(owned) => counted.push(owned),
             None => {
                 out.warn(format!(
-                    "{} does not count memory by slot. The keys of a node are taken to be equally large.",
+                    "{} does not count memory by slot, or has not finished its first scan of keys. The keys of a node are taken to be equally large.",
                     client.address
                 ));
                 return clients.iter_mut().map(memory_as_whole).collect();

@@ -329,7 +329,7 @@ impl Restart<'_> {
             }
         };
         AdminError::Refused(format!(
-            "{}\nThe other nodes serve. When this one does too, go on with: shoal-cli cluster restart {other} --since \
+            "{}\nThe other nodes serve. When this one does too, repeat the command with the same options, as: shoal-cli cluster restart {other} --since \
              {:.0}{role}",
             error.reason(),
             self.since

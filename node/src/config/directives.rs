@@ -319,7 +319,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "cluster-node-timeout decides how often nodes ask each other.",
     )),
-    d("cluster-port", Int(0, 65535), "0", AtStart, "Port of the cluster bus; 0: the port plus 10000."),
+    d(
+        "cluster-port",
+        Int(0, 65535),
+        "0",
+        AtStart,
+        "Port of the cluster bus; 0: the port plus 10000, at most 65535.",
+    ),
     d(
         "cluster-preferred-endpoint-type",
         Enum(&["ip", "hostname", "unknown-endpoint"]),
@@ -1553,7 +1559,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Int(0, I32),
         "0",
         Any,
-        "How long commands of the router's clients wait for a shard without a primary, in ms; 0: as long as a failover takes.",
+        "How long commands of the router's clients wait for a shard without a primary, in ms; 0: cluster-node-timeout plus a second, at most 10 s.",
     ),
     d(
         "router-port",

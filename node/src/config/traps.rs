@@ -17,7 +17,7 @@ pub fn warnings(config: &Config, default_user: &User) -> Vec<&'static str> {
         );
     }
     if !password.is_empty() && (default_user.is_open() || !default_user.is_password(&password)) {
-        found.push("requirepass has no effect: the password of the user 'default' is that of the ACL file or of the 'user' line");
+        found.push("requirepass has no effect: the password of the user 'default' comes from the ACL file, a 'user' line or the cluster's shared users");
     }
     let has_passwords = !default_user.is_open() || has_file || !config.users.is_empty();
     let is_bus_open = is("cluster-enabled", "yes") && is("cluster-secret", "") && is("tls-cluster", "no");

@@ -207,7 +207,7 @@ pub(crate) const OWN: &[(&str, &str, Kind, &str)] = &[
     ("cluster_bus_open", "shoal_cluster_bus_open", G,
         "1 if clients need a password, but the cluster bus needs neither a secret nor a certificate."),
     ("cluster_can_fail_over", "shoal_cluster_can_fail_over", G,
-        "1 if a failed primary would be replaced without an operator."),
+        "1 if enough voters answer for an automatic failover. The shard also needs a replica."),
     ("cluster_can_lose_a_zone", "shoal_cluster_can_lose_a_zone", G,
         "1 if all slots would stay served after the loss of any one zone."),
     ("cluster_feature_level", "shoal_cluster_feature_level", G,

@@ -518,7 +518,13 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
     if !matches!(found, Some(Found::Set(_))) {
         thin_base::check_unclaimed(shared)?;
         let rule = LoadRule { skips_expired: true, may_replace: false, is_exclusive: false };
-        if let Some(loaded) = load_rdb(shared, rule).map_err(|e| fatal(&e))? {
+        let failed = |error| {
+            if !matches!(error, LoadError::Ended) {
+                tracing::warn!("The RDB file {} cannot be loaded", shared.settings().dbfilename);
+            }
+            fatal(&error)
+        };
+        if let Some(loaded) = load_rdb(shared, rule).map_err(failed)? {
             note(shared, &loaded);
             if let (Some(replid), Some(offset), false) = (loaded.replid, loaded.offset, loaded.is_log_base) {
                 shared.replication.recover(&shared.feed, replid, Offset(offset));

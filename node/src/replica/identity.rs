@@ -26,6 +26,11 @@ pub(super) async fn check<E: Env>(
     wire: &mut Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
     let greeted = wire.line().await?;
+    if greeted.starts_with("-NOAUTH") {
+        return Err(LinkEnd::Io(std::io::Error::other(
+            "the primary needs a password (NOAUTH). Set masterauth",
+        )));
+    }
     if greeted != "+OK" {
         return Err(stranger(&greeted));
     }

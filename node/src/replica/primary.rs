@@ -62,7 +62,9 @@ impl fmt::Display for End {
             }
             End::HistoryChanged => f.write_str("the replication history changed"),
             End::BytesGone => f.write_str("the backlog no longer has what it needs"),
-            End::OtherTenure => f.write_str("it follows another tenure"),
+            End::OtherTenure => {
+                f.write_str("it has another view of who is primary, as just after a failover")
+            }
             End::Diverged => f.write_str("its data have diverged, and are discarded first"),
             End::LacksSeries => f.write_str("its release has no time series"),
             End::LacksGraphs => f.write_str("its release has no graphs"),
@@ -345,7 +347,7 @@ impl<E: Env> Link<'_, E> {
                 reader
             }
             None if self.is_copy_counted() => {
-                self.write(b"-DIVERGED this copy ends its generation before it is synced anew\r\n").await?;
+                self.write(b"-DIVERGED a full sync is needed, and follows when this replica is outside the in-sync set\r\n").await?;
                 return Err(End::Diverged);
             }
             None => self.full_sync().await?,
