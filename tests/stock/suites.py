@@ -46,6 +46,7 @@ SEARCH_DIFFERS = {
     "test_client$|test_get$": "FT.DEL and FT.MGET are of RediSearch 1",
     "test_expire$|test_search_query_with_timeout": "they need FT.DEBUG",
     "new_default_scorer|invalid_zero_limit|exposes_search_info|profile_with_coordinator": "they expect Redis 8, not RediSearch 2.10",
+    "test_vinfo$": "its vectors are all equal in BIN. They share one node of the graph, so max-level stays 0",
     "test_synupdate": "synonyms hold for documents that were there before, too",
     "hybrid_search_query_with_cursor": "FT.HYBRID has no cursor",
     "hybrid_search_query_with_timeout": "a timeout is an error, not a part of the results with a warning",
