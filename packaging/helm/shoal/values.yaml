@@ -129,11 +129,11 @@ podSecurityContext:
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}
 
-# A pod that is to end serves this much longer, until the Service sends it no new clients.
+# A terminating pod serves this much longer, until the Service sends it no new clients.
 preStopSeconds: 5
 # A pod with the last copy of a shard, or with a vote that the majority needs, serves up to this much longer.
 lastCopyWaitSeconds: 3600
-# After that the server has this time to end.
+# After that the server has this time to shut down.
 terminationGracePeriodSeconds: 120
 
 # The Jobs that run before and after a change.
