@@ -74,7 +74,8 @@ fn a_command_that_has_not_come_whole_counts() {
 
 #[test]
 fn a_read_evicts_as_well_and_whoever_tracks_is_told_before_the_reply() {
-    let server = Server::start(&["--save", "", "--maxmemory-policy", "volatile-random"]);
+    // A second worker could evict the key in its own round. Its push may then follow this reply, which is about another key.
+    let server = Server::start(&["--save", "", "--maxmemory-policy", "volatile-random", "--workers", "1"]);
     let mut client = server.client();
     client.ok("HELLO 3");
     client.ok("CLIENT TRACKING ON");
