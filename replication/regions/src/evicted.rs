@@ -1,10 +1,10 @@
 //! Keys that this region has evicted, and that others keep (R31).
 //!
 //! Such a key leaves its name, and no record. Its removal is put off until the key changes. A command that deletes or replaces it then
-//! removes it as usual. Any other change *recalls* it: that is a removal which each region that has the key refuses, as with R14. So the
-//! whole key comes back, or is gone everywhere.
+//! removes it as usual. Ranges and expiry times that other regions give a string leave it evicted. Any other change *recalls* it: that
+//! is a removal which each region that has the key refuses, as with R14. So the whole key comes back, or is gone everywhere.
 //!
-//! Invariant: a key that is listed here has no record.
+//! Invariant: a key that is listed here has no record, except for a string's ranges and expiry time from other regions.
 
 use crate::address::{Address, Part};
 use crate::hidden::{read_named_edit, write_hidden, write_removal};
@@ -154,6 +154,30 @@ impl Write<'_> {
 }
 
 impl Merge<'_> {
+    /// Takes ranges and the expiry time of an evicted string into the ledger alone. The string's own record may follow them, and the stamps
+    /// of a recall would then hide ranges, or bring back a deleted string. False: there are other records, and nothing has changed.
+    #[inline]
+    pub(crate) fn stays_evicted(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) -> bool {
+        let Some(&Evicted { kind: kind @ Kind::Whole(number), expiry_ms }) =
+            self.write.ledger.evicted.keys.get(key)
+        else {
+            return false;
+        };
+        let is_beside = |part| part == Part::Range(number) || part == Part::Expiry;
+        if !records.iter().all(|(address, _)| is_beside(address.part))
+            || self.write.values.kind(key).is_some()
+        {
+            return false;
+        }
+        self.take_ranges(key, kind, records);
+        let ledger = &mut *self.write.ledger;
+        if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
+            ledger.change(*address, |own| own.merge(expiry));
+            ledger.note_evicted(key, kind, ledger.recorded_expiry(key).unwrap_or(expiry_ms));
+        }
+        true
+    }
+
     /// Before the records of a key are merged: recalls it if it was evicted, unless they say all about it.
     #[inline]
     pub(crate) fn recall_if_evicted(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {

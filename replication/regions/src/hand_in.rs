@@ -329,6 +329,8 @@ impl RegionLedger {
                     .for_each(|(region, total)| seen.set(region, total));
                 if let Some(other) = &other.counter {
                     seen.join_by(&other.seen, |total| (total.first, total.last));
+                    // No total may stay behind what is seen of it: its region adds to it again once it is filled.
+                    totals.join_by(&other.seen, |total| (total.first, total.last));
                 }
             }
         }

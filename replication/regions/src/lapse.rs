@@ -4,7 +4,7 @@
 //! records go. When the region is back it finds that stamp among the slot's positions. It hands in its changes and is filled again (R28).
 //! Its next batch brings a position above the stamp, which ends the lapse.
 //!
-//! Invariant: the cut passes the position of a lapsed region only when all other regions have passed on what they have of it, as for R17.
+//! Invariant: while a region is lapsed, the cut moves only when all other regions have passed on what they have of it, as for R17.
 
 use crate::item::Item;
 use crate::{Members, Positions, Region, RegionLedger, RegionSet};

@@ -66,6 +66,15 @@ impl Progress {
     pub fn advance(&mut self, region: Region, position: Stamp) {
         self.positions.raise(region, position);
     }
+    /// Takes a position that a third region has passed on. If that ends a lapse, the report that was noted for the lapsed region is withdrawn:
+    /// that region may not have been filled again, so the cut must wait for a real one.
+    pub fn advance_by_detour(&mut self, region: Region, position: Stamp) {
+        let until = self.reports.of(region);
+        if self.positions.of(region) < until && until <= position {
+            self.reports.set(region, until.min(self.cut));
+        }
+        self.advance(region, position);
+    }
     pub fn take_report(&mut self, from: Region, has_all: Stamp, passed_on: RegionSet) {
         self.has_moved = true;
         self.reports.raise(from, has_all);
@@ -126,12 +135,17 @@ impl Progress {
         }
     }
 
+    /// The regions that have lapsed here. `None`: one of the others has not let them lapse too.
+    fn lapsed_everywhere(&self, members: &Members) -> Option<RegionSet> {
+        let lapsed = self.lapsed().without_all(members.lost);
+        (lapsed.is_empty() || self.have_passed_on(members.others.without_all(lapsed), lapsed))
+            .then_some(lapsed)
+    }
+
     /// The slot has the changes of all regions up to this stamp.
     pub fn has_all(&self, members: &Members) -> Stamp {
-        let lapsed = self.lapsed().without_all(members.lost);
-        let is_excused =
-            !lapsed.is_empty() && self.have_passed_on(members.others.without_all(lapsed), lapsed);
-        let position = |region| match is_excused && lapsed.contains(region) {
+        let excused = self.lapsed_everywhere(members).unwrap_or_default();
+        let position = |region| match excused.contains(region) {
             true => self.reports.of(region),
             false => self.positions.of(region),
         };
@@ -139,6 +153,10 @@ impl Progress {
     }
 
     pub fn renew_cut(&mut self, members: &Members) {
+        // A region that has not followed yet still takes batches of the lapsed ones, and may so end the lapse.
+        if self.lapsed_everywhere(members).is_none() {
+            return;
+        }
         let reports = self.awaited(members).iter().map(|region| self.reports.of(region));
         let before = self.cut;
         self.cut = self.cut.max(reports.fold(self.has_all(members), Stamp::min));

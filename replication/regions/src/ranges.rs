@@ -245,7 +245,12 @@ impl Merge<'_> {
     }
 
     /// Returns the bits of the ranges.
-    fn take_ranges(&mut self, key: &[u8], kind: Kind, records: &[(Address<'_>, &Item)]) -> Vec<Bits> {
+    pub(crate) fn take_ranges(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        records: &[(Address<'_>, &Item)],
+    ) -> Vec<Bits> {
         let whole = self.write.ledger.record(Address::item(key, kind, b""));
         let written_here = whole.map(|whole| last_write_of(self.write.me, &whole)).unwrap_or_default();
         // A range that the sender has overwritten stays below that write, whatever has happened here.
@@ -274,8 +279,9 @@ impl Merge<'_> {
         let time = ledger.record(whole).map(|whole| time_of(&whole)).unwrap_or_default();
         let is_visible = |patch: &Patch<'_>| top_of(&patch.item) >= time;
         // A value that the cut has passed has the ranges that it has passed too. Later ones on top of these may be forgotten.
-        let is_due =
-            |patch: &Patch<'_>| is_visible(patch) && time.max(patch.item.version.stamp) > ledger.cut();
+        // So may a removal that has hidden them, in the region that has sent the value.
+        let cut = if is_replaced { ledger.cut().max(self.senders_cut) } else { ledger.cut() };
+        let is_due = |patch: &Patch<'_>| is_visible(patch) && time.max(patch.item.version.stamp) > cut;
         let mut due: Vec<Patch<'_>> = match is_replaced {
             true => ledger.ranges(key, kind, b"").filter(is_due).collect(),
             false => taken.iter().filter_map(|bits| ledger.range(key, kind, *bits)).filter(is_due).collect(),

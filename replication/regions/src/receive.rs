@@ -89,7 +89,13 @@ impl RegionLedger {
         }
         let received = self.merge(values, members.me, &mut news, batch.cut, now);
         if let Some(report) = &batch.report {
-            report.positions.iter().for_each(|(region, position)| self.progress.advance(region, position));
+            for (region, position) in report.positions.iter() {
+                if region == batch.from {
+                    self.progress.advance(region, position);
+                } else {
+                    self.progress.advance_by_detour(region, position);
+                }
+            }
             self.progress.take_report(batch.from, report.has_all, report.passed_on);
         }
         Ok(received)
@@ -127,6 +133,9 @@ pub(crate) struct Merge<'a> {
 
 impl Merge<'_> {
     fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+        if self.stays_evicted(key, records) {
+            return;
+        }
         self.write.values.begin_merge(key);
         self.recall_if_evicted(key, records);
         let kind_before = self.write.values.kind(key);

@@ -281,7 +281,7 @@ fn seeds(count: u64) -> Range<u64> {
 #[test]
 fn regions_agree_after_any_history() {
     let (mut all, seeds) = (Counts::default(), seeds(20_000));
-    for seed in seeds.clone() {
+    for seed in seeds.clone().chain([625_275_212]) {
         let mut history = History::new(seed, None);
         history.run();
         history.world.agreed();
@@ -430,7 +430,9 @@ fn what_one_region_writes_alone_is_what_a_plain_server_has() {
 
 #[test]
 fn what_one_region_writes_alone_is_kept_while_another_evicts() {
-    for seed in seeds(3000).chain([4951, 6042, 7846, 17_088]) {
+    for seed in
+        seeds(3000).chain([4951, 6042, 7846, 17_088, 1_008_742, 1_013_299, 1_019_875, 1_027_204, 1_034_000])
+    {
         let mut history = History::with_one_writer(seed);
         history.small = vec![1];
         (0..60).for_each(|_| history.step(30, 15));
@@ -484,7 +486,7 @@ fn what_one_region_writes_alone_is_kept_when_it_is_filled_again() {
 
 #[test]
 fn a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm() {
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([1_001_529, 1_030_217, 1_031_458]) {
         let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
         let go_on = |history: &mut History| (0..history.rng.below(8)).for_each(|_| history.step(40, 30));
         let mut others = history.world.numbers();
@@ -508,6 +510,15 @@ fn a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm() {
         let source = history.rng.pick(&others);
         history.world.fill_again(leaving, source, lines, None);
         history.note(format!("{leaving} is filled from {source}"));
+        // The region that has left may have reported changes that the source lacks. The new one is then filled again, once the source has them.
+        if others.iter().any(|other| history.world.has_lost_report(leaving, *other)) {
+            for (from, to) in
+                history.world.pairs().into_iter().filter(|(from, to)| *from != leaving && *to != leaving)
+            {
+                history.world.flow(from, to, RegionSet::default());
+            }
+            assert!(history.world.mend(leaving));
+        }
         go_on(&mut history);
         history.world.settle(true);
         history.expect_all_additions(seed % 2 == 0);
@@ -529,10 +540,10 @@ impl History {
         let file = if self.rng.percent(20) { Default::default() } else { self.world.site(0).primary.clone() };
         self.note("0 saves".into());
         go_on(self);
-        self.world
-            .pairs()
-            .into_iter()
-            .for_each(|(from, to)| _ = self.world.flow(from, to, RegionSet::default()));
+        for (from, to) in self.world.pairs() {
+            // A repeated batch that is still on its way may break the connection at the first attempt.
+            (0..2).for_each(|_| _ = self.world.flow(from, to, RegionSet::default()));
+        }
         let lines = self.world.site(0).primary.lines.clone();
         self.world.now_ms += 1000;
         self.world.restore(0, &file);
@@ -568,7 +579,7 @@ fn regions_agree_after_one_has_lost_data() {
 
 #[test]
 fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
-    for seed in seeds(3000).chain([4452, 14_247, 17_297]) {
+    for seed in seeds(3000).chain([4452, 14_247, 17_297, 1_010_027]) {
         let commands = [&["INCRBY a U"], &["SADD a U"]][seed as usize % 2];
         let mut history = History::new(seed, Some(commands));
         history.lose_data();
@@ -653,7 +664,7 @@ impl History {
 #[test]
 fn regions_agree_after_some_have_lapsed() {
     let (mut refills, seeds) = (0, seeds(4000));
-    for seed in seeds.clone().chain([16_100]) {
+    for seed in seeds.clone().chain([16_100, 3_046_860, 625_267_124]) {
         let mut history = History::new(seed, None);
         history.lapse(seed % 2 == 0);
         history.run();
@@ -664,7 +675,7 @@ fn regions_agree_after_some_have_lapsed() {
 
 #[test]
 fn a_region_that_has_lapsed_keeps_what_it_has_added() {
-    for seed in seeds(4500) {
+    for seed in seeds(4500).chain([1_006_403, 1_030_360, 3_036_502]) {
         let (commands, is_mutual) =
             [(&["INCRBY a U"], false), (&["SADD a U"], false), (&["SADD a U"], true)][seed as usize % 3];
         let mut history = History::new(seed, Some(commands));

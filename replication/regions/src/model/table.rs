@@ -392,8 +392,8 @@ fn an_evicted_key_comes_back_whole_when_it_changes_and_goes_everywhere_when_it_i
         ("HSET k f 1", "", "HSET k g 2; DEL k", "-"),
         ("SET k 100; EXPIREAT k 5000", "INCRBY k 1", "", "101 until 5000"),
         ("SET k 100", "", "INCRBY k 1", "101"),
-        ("SET k abc", "SETRANGE k 1 X", "", "aXc"),
-        ("SET k a", "EXPIREAT k 5000", "", "a until 5000"),
+        ("SET k abc", "", "SETRANGE k 1 X", "aXc"),
+        ("RPUSH k a", "EXPIREAT k 5000", "", "a until 5000"),
         ("RPUSH k a", "DEL k; RPUSH k b", "", "b"),
         ("RPUSH k a", "", "SET k v", "v"),
     ] {
@@ -407,6 +407,22 @@ fn an_evicted_key_comes_back_whole_when_it_changes_and_goes_everywhere_when_it_i
         run_all(&mut world, 1, here);
         world.settle(true);
         assert_eq!(world.agreed().text("k"), expected, "{before} | {there} | {here}");
+    }
+}
+
+#[test]
+fn an_evicted_string_has_the_ranges_and_the_expiry_time_of_others_when_it_is_recalled() {
+    for forgets in [false, true] {
+        let mut world = World::new(3);
+        run_all(&mut world, 0, "SET k abc PXAT 9000");
+        world.settle(true);
+        world.evict(1, "k");
+        run_all(&mut world, 0, "SETRANGE k 1 X; EXPIREAT k 5000");
+        world.settle(forgets);
+        assert_eq!(world.sites[&1].primary.maps.text("k"), "-");
+        world.recall_all(1);
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), "aXc until 5000");
     }
 }
 

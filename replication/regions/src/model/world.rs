@@ -249,6 +249,11 @@ impl World {
         self.links.retain(|(from, to), _| *from != at && *to != at);
     }
 
+    pub fn has_lost_report(&self, at: u8, other: u8) -> bool {
+        let theirs = self.sites[&other].primary.slot.ledger.positions(region(at));
+        self.sites[&at].primary.slot.ledger.has_lost_report(region(at), region(other), &theirs)
+    }
+
     /// A region asks all others for their positions. If it has lost something, it hands in its changes and is filled again.
     pub fn mend(&mut self, at: u8) -> bool {
         let (me, now, site) = (region(at), self.now(at), &self.sites[&at]);
@@ -334,6 +339,9 @@ impl World {
                 return self.mend(from);
             } else if own.awaits_refill(region(to), &theirs) {
                 return false;
+            } else if self.has_loss && sender.tenure.has_lost(region(from), &theirs) {
+                // Of two lapsed regions, the one that is filled first finds its former position at the other.
+                return self.mend(from);
             }
         }
         let connect = || {

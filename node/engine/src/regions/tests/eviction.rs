@@ -36,7 +36,7 @@ fn evicted(lines: &str) -> World {
 
 #[test]
 fn a_key_of_any_type_comes_back_whole_when_it_changes() {
-    for value in VALUES.iter().filter(|value| !is_never_evicted(value)) {
+    for value in VALUES.iter().filter(|value| !is_never_evicted(value) && !value.add.starts_with("SETBIT")) {
         let mut world = evicted(&format!("{}; EXPIRE k 900", value.make));
         world.fail_over(1);
         world.run(0, value.add);
@@ -44,6 +44,18 @@ fn a_key_of_any_type_comes_back_whole_when_it_changes() {
         world.settle(value.make);
         assert_eq!(world.sites[1].primary.digests(), expected, "{}", value.make);
     }
+}
+
+#[test]
+fn a_string_stays_evicted_while_others_set_its_bits_and_comes_back_with_them() {
+    let mut world = evicted("SETBIT k 1 1");
+    ["SETBIT k 9 1", "EXPIRE k 900"].iter().for_each(|line| _ = world.run(0, line));
+    world.flow(0, 1);
+    assert_eq!(world.run(1, "EXISTS k"), ":0\r\n");
+    world.fail_over(1);
+    world.run(1, "SETBIT k 17 1");
+    world.settle("");
+    assert_eq!(world.run(1, "BITCOUNT k"), ":3\r\n");
 }
 
 #[test]
