@@ -20,7 +20,7 @@ LEFT_OUT = """
 EMPTY in a part of a series, or with filters: before 8.8 it leaves out the buckets at the ends of the range
 first and last in a reverse range: before 8.10 they are swapped
 twa with filters or LATEST: before 8.10 a sample that a filter has removed is a neighbour
-LATEST in a reverse range with AGGREGATION: it loses closed buckets
+LATEST in a reverse range with AGGREGATION or FILTER_BY_TS: it loses closed buckets
 TS.DEL with a retention, and a retention that grows: samples that it has passed count and come back, until their chunk is freed
 TS.DEL of a source's newest buckets, TS.INCRBY that ends in TIMESTAMP, twa with EMPTY and ALIGN: the server crashes
 TS.INCRBY with wrong arguments: it creates the key, and takes negative times
@@ -29,13 +29,10 @@ a late sample that gives a destination a new last one: TS.GET and TS.INFO stay a
 LATEST in a range that ends at 0: it is left out
 REDUCE count of nothing but NaN: it is NaN
 EMPTY with a retention: it returns numbers that were never added, or the server crashes
+TS.ALTER that lowers CHUNK_SIZE, TS.DEL with a small one: a late sample splits an oversized chunk of one sample, and one is lost
+std.p and std.s of values whose squares are rounded: if they are equal or nearly so, it is NaN
+COPY of a series that was loaded without labels: the server may crash once both are deleted
 """
-# The seeds of the first 500,000 commands (1 to 3334) that Redis Stack answers wrongly. They are not run.
-PEER_IS_WRONG = {
-    "it gives NaN as the deviation of nearly equal values": [996, 1289],
-    "it loses a sample when a late one comes to a chunk above its CHUNK_SIZE": [1206, 1659, 1698, 1832, 2078, 2463],
-    "it loses a closed bucket in a reverse range with LATEST and FILTER_BY_TS": [2303],
-}
 STEPS = 150
 
 
@@ -124,6 +121,7 @@ def exchange(seed: int, source: Server, target: Server) -> None:
     for number, way in enumerate([by_log, *[by_file] * 12, None]):
         draw = Draw(seed + number)
         send(source, draw.beginning() + draw.steps(STEPS))
+        draw.is_loaded = True
         by_payloads(source, target)
         if way:
             way(source, target)
@@ -141,10 +139,6 @@ def main() -> None:
         return
     with Server(SERVER) as ours, Server(*stack) as theirs:
         for episode in range(seed, seed + math.ceil(count / STEPS)):
-            if why := next((why for why, seeds in PEER_IS_WRONG.items() if episode in seeds), None):
-                print(f"seed {episode} is left out because of Redis Stack: {why}")
-                count -= STEPS
-                continue
             draw = Draw(episode)
             compare(f"seed {episode}", ours, theirs, draw.beginning() + draw.steps(STEPS), 2 + episode % 2)
     options = ["--appendonly", "yes", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"]

@@ -7,11 +7,14 @@ from harness.resp import Word
 
 Command = list[Word]
 
-REDUCERS = ["avg", "sum", "min", "max", "range", "count", "std.p", "std.s", "var.p", "var.s"]
-AGGREGATORS = [*REDUCERS, "first", "last", "twa"]
+REDUCERS = ["avg", "sum", "min", "max", "range", "count", "var.p", "var.s"]
+DEVIATIONS = ["std.p", "std.s"]
+ROUNDING = {"avg", "twa", "var.p", "var.s", *DEVIATIONS}
 POLICIES = ["BLOCK", "first", "last", "last", "MIN", "max", "sum"]
 PLAIN, SOURCES, DESTINATIONS = ["a", "b", "c"], ["s1", "s2"], ["d1", "d2", "d3"]
 KEYS = PLAIN + SOURCES + DESTINATIONS
+# In bytes. No chunk of an episode outgrows it.
+CHUNK_SIZE_MAX = 8192
 
 
 class Draw:
@@ -22,8 +25,13 @@ class Draw:
         self.unit = self.one(1, 1, 1000)
         self.start = self.now = self.one(1, 100, 1_700_000_000) * self.unit
         self.times: dict[str, list[int]] = {key: [] for key in SOURCES}
+        self.is_loaded = False
         self.has_retention = self.one(False, True)
         self.retention = {key: self.one(0, 60, 300) * self.unit if key in PLAIN and self.has_retention else 0 for key in KEYS}
+        # Only episodes whose values have exact sums and squares draw deviations, so they draw them twice as often.
+        self.is_exact = self.one(False, True)
+        self.reducers = REDUCERS + DEVIATIONS * 2 if self.is_exact else REDUCERS
+        self.aggregators = [*self.reducers, "first", "last", "twa"]
 
     def one(self, *among: Any) -> Any:
         return self.random.choice(among)
@@ -43,6 +51,8 @@ class Draw:
 
     def value(self) -> Word:
         r = self.random
+        if self.is_exact:
+            return self.one(r.randint(-3, 9), r.randint(0, 6400) / 64, r.randint(-64, 64) / 64, self.one(0.5, "1e3"))
         return self.one(r.randint(-3, 9), r.randint(0, 9999) / 100, r.uniform(-1, 1), self.one(0.5, 1e-7, 0.00012, "1e3"))
 
     def written(self, source: str) -> int:
@@ -58,12 +68,12 @@ class Draw:
         time = self.past() if self.random.random() < 0.2 else self.next_time()
         return [key, self.usually(time), self.usually(self.value())]
 
-    def options(self, key: str) -> Command:
+    def options(self, key: str, chunk_sizes: tuple[int, ...] = (48, 128, 4096)) -> Command:
         labels = [word for name in "xyz" for word in self.maybe(name, self.usually(self.one(1, 2, "two words")), chance=0.7)]
         return [
             *self.maybe("RETENTION", self.usually(self.retention.get(key, 0)), chance=0.6),
             *self.maybe("ENCODING", self.usually(self.one("compressed", "UNCOMPRESSED"))),
-            *self.maybe("CHUNK_SIZE", self.usually(self.one(48, 128, 4096))),
+            *self.maybe("CHUNK_SIZE", self.usually(self.one(*chunk_sizes))),
             *self.maybe("DUPLICATE_POLICY", self.usually(self.one(*POLICIES)), chance=0.7),
             *self.maybe("LABELS", *labels, chance=0.9),
             *self.maybe("IGNORE", self.usually(9 * self.unit), self.usually(3), chance=0 if key in SOURCES else 0.2),
@@ -74,7 +84,7 @@ class Draw:
 
     def query(self, is_reverse: bool) -> Command:
         ends = sorted([self.past(), self.past()])
-        aggregator = self.one(*REDUCERS, "twa") if is_reverse else self.one(*AGGREGATORS)
+        aggregator = self.one(*self.reducers, "twa") if is_reverse else self.one(*self.aggregators)
         aggregation = [*self.buckets(aggregator), *self.maybe("BUCKETTIMESTAMP", self.usually(self.one("-", "+", "~", "mid")))]
         align = self.maybe("ALIGN", self.usually(self.one("start", "+", 7, self.past())))
         count = self.maybe("COUNT", self.usually(self.one(1, 3, 20)))
@@ -83,8 +93,8 @@ class Draw:
         words = [self.usually(self.one("-", ends[0])), self.usually(self.one("+", ends[1])), *count]
         is_aggregated = self.random.random() < 0.6
         if not (is_aggregated and aggregator == "twa"):
-            words += self.maybe("LATEST", chance=0 if is_reverse and is_aggregated else 0.3)
-            words += self.maybe("FILTER_BY_TS", *(self.past() for _ in range(30)), chance=0.1)
+            by_time = self.maybe("FILTER_BY_TS", *(self.past() for _ in range(30)), chance=0.1)
+            words += self.maybe("LATEST", chance=0 if is_reverse and (is_aggregated or by_time) else 0.3) + by_time
             words += self.maybe("FILTER_BY_VALUE", self.usually(0), self.usually(50), chance=0.2)
         return words + (align + aggregation if is_aggregated else [])
 
@@ -100,27 +110,37 @@ class Draw:
         commands: list[Command] = [["FLUSHALL"], ["SET", "string", 1]]
         commands += [["TS.CREATE", key, *self.options(key)] for key in SOURCES + DESTINATIONS]
         for key in DESTINATIONS + DESTINATIONS[:1]:
-            commands.append(["TS.CREATERULE", self.one(*SOURCES), key, *self.buckets(self.one(*AGGREGATORS)), *self.maybe(7)])
+            buckets = self.buckets(self.one(*self.aggregators))
+            commands.append(["TS.CREATERULE", self.one(*SOURCES), key, *buckets, *self.maybe(7)])
         self.now += 500 * self.unit
         self.times = {key: [self.start, self.now - 250 * self.unit, self.now] for key in SOURCES}
         return commands + [["TS.ADD", key, time, 1] for key in SOURCES for time in self.times[key]]
+
+    def deletion(self, key: str, *ends: Word) -> list[Command]:
+        """TS.DEL may leave one sample in a chunk that has grown. The chunks stay as they are, but none counts as oversized."""
+        keys = [key, *DESTINATIONS] if key in SOURCES else [key]
+        resizes: list[Command] = [["TS.ALTER", name, "CHUNK_SIZE", CHUNK_SIZE_MAX] for name in keys]
+        return [*resizes, ["TS.DEL", key, *ends]]
 
     def write(self) -> list[Command]:
         key, other = self.one(*(PLAIN + SOURCES) * 5, "string"), self.one(*KEYS)
         match self.random.randrange(20):
             case 0:
-                return [[self.one("TS.CREATE", "TS.ALTER"), key, *self.options(key)]]
+                create = ["TS.CREATE", key, *self.options(key)]
+                return [self.one(create, ["TS.ALTER", key, *self.options(key, (CHUNK_SIZE_MAX,))])]
             case 1 | 2:
                 time = self.one(self.now, self.next_time(), min(self.past(), self.now))
                 return [[self.one("TS.INCRBY", "TS.DECRBY"), key, self.value(), "TIMESTAMP", time]]
             case 3 if key in SOURCES:
                 self.times[key] = [time for time in self.times[key] if time >= self.written(key)]
-                return [["TS.DEL", key, *sorted(min(self.past(), self.times[key][0] - 1) for _ in range(2))]]
+                return self.deletion(key, *sorted(min(self.past(), self.times[key][0] - 1) for _ in range(2)))
             case 3 if not self.retention.get(key):
-                return [["TS.DEL", key, self.usually(self.past()), self.one("+", self.past())]]
+                return self.deletion(key, self.usually(self.past()), self.one("+", self.past()))
             case 4:
                 rename: list[Command] = [["RENAME", other, "new"], ["TS.INFO", key], ["RENAME", "new", other]]
-                return self.one(rename, [["DEL", other]], [["TS.DELETERULE", key, other]], [["COPY", other, "copy", "REPLACE"]])
+                label = [["TS.ALTER", other, "LABELS", "x", 1]] if self.is_loaded else []
+                copy = [*label, ["COPY", other, "copy", "REPLACE"]]
+                return self.one(rename, [["DEL", other]], [["TS.DELETERULE", key, other]], copy)
             case 5 | 6 | 7:
                 return [
                     ["TS.MADD", *(word for _ in range(self.one(1, 3, 9, 60)) for word in self.sample(self.one(key, key, "a")))]
@@ -141,7 +161,8 @@ class Draw:
                 return ["TS.QUERYINDEX", *self.conditions()]
             case 4 | 5:
                 query = self.query(is_reverse)
-                reducer = self.one(*(name for name in REDUCERS if name != "count" or "EMPTY" not in query))
+                reducers = self.reducers if ROUNDING.isdisjoint(query) else REDUCERS
+                reducer = self.one(*(name for name in reducers if name != "count" or "EMPTY" not in query))
                 groups = self.maybe("GROUPBY", self.one(*"xyz"), "REDUCE", self.usually(reducer), chance=0.5)
                 return [f"TS.M{name}", *query, *self.shown(), "FILTER", *self.conditions(), *groups]
         return [f"TS.{name}", key, *self.query(is_reverse)]
