@@ -132,7 +132,9 @@ class Release:
         """For the report of a failure."""
         parts = [self.kubectl("get", "pods", "--output", "wide")]
         for name in self.kubectl("get", "pods", "--output", "name").split():
-            parts += [f"--- {name}", *self.log(name).splitlines()[-15:]]
+            lines = self.log(name).splitlines()
+            warnings = [line for line in lines[:-15] if " # " in line]
+            parts += [f"--- {name}", *warnings[-60:], *lines[-15:]]
         return "\n".join(parts)
 
     def _deploy(self, verb: str, changes: Object, chart: str, *options: str) -> None:
