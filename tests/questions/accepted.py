@@ -77,7 +77,7 @@ def _has_filters(question: Question) -> bool:
 
 
 def _has_forms_in_intersection(question: Question) -> bool:
-    has_forms = _says(question, STEMMED) or any(one.has("PHONETIC") for one in question.fields())
+    has_forms = _says(question, f"{STEMMED}|christopher|snake_case") or any(one.has("PHONETIC") for one in question.fields())
     is_intersection = question.uses("and", "odd word", "within") or question.has("FILTER", "GEOFILTER", "INKEYS")
     return is_intersection and (question.uses("or") or "|" in question.query.text or (has_forms and not question.has("VERBATIM")))
 
@@ -118,6 +118,37 @@ def _filters_null(question: Question, _: Difference) -> bool:
     return any(document.get(member, "") is None for document in index.documents.values() for member in asked)
 
 
+def _values(question: Question, name: str) -> list[object]:
+    """The value of a field in each document. Empty if the name is not that of a field."""
+    one = question.index.fields.get(name)
+    return [document.get(one.member) for document in question.index.documents.values()] if one else []
+
+
+def _has_mirrored_groups(question: Question) -> bool:
+    """The peer makes one group of ("", x) and (x, ""), also where x is null."""
+    names = re.findall(r"GROUPBY 2 '@(\w+)' '@(\w+)'", question.line())
+    groups = ([*zip(_values(question, a), _values(question, b), strict=False)] for a, b in names)
+    return any(a == "" != b and (b, a) in pairs for pairs in groups for a, b in pairs)
+
+
+def _orders_groups_by_null(question: Question, difference: Difference) -> bool:
+    """At a group whose BY value is null, the peer's FIRST_VALUE forgets the groups before it."""
+    names = re.findall(r"GROUPBY.*GROUPBY.* BY '@(\w+)'", question.line())
+    return difference.kind == "value" and any(None in _values(question, name) for name in names)
+
+
+def _peer_loses_distance(question: Question, difference: Difference) -> bool:
+    """It drops the distance of some results of VECTOR_RANGE in an intersection, and sorts these last."""
+    is_lost = "b'far'" in str(difference.ours) and "b'far'" not in str(difference.theirs)
+    is_misplaced = difference.kind in ("order", "sort key") and question.sorted_by == "far" and question.uses("not", "shape")
+    return ") @ve:[VECTOR_RANGE" in question.query.text and (is_lost or is_misplaced)
+
+
+def _peer_marks_synonym(question: Question, difference: Difference) -> bool:
+    ours, theirs = (len(re.findall(r"(<b>|\[)(oak|elm|walnut)", str(row))) for row in (difference.ours, difference.theirs))
+    return bool(question.index.synonyms) and question.has("HIGHLIGHT") and _names_one_text_field(question) and ours < theirs
+
+
 ANY_TWO_SERVERS: dict[str, Test] = {
     "counts of words have deleted documents until the index is cleaned": lambda q, d: (
         q.index.is_changed and (d.kind in ("score", "explanation") or (d.kind == "value" and q.has("FT.SPELLCHECK")))
@@ -133,7 +164,9 @@ ACCEPTED: dict[str, Test] = {
     "functions of text take values of JSON in all dialects": _peer_says("Invalid type (9)"),
     "HIGHLIGHT returns other fields as they are": _peer_says("is not in schema"),
     "rows can be sorted again behind MAX or LIMIT": lambda q, d: _peer_says("Multiple SORTBY")(q, d) and q.has("MAX", "LIMIT"),
-    "rows can be sorted by what was computed behind LIMIT": lambda q, d: _peer_says("nor in schema")(q, d) and q.has("LIMIT"),
+    "rows can be sorted by what was computed behind LIMIT": lambda q, d: (
+        (_peer_says("nor in schema")(q, d) and q.has("LIMIT")) or _says(q, r"LIMIT .*APPLY .* AS ([tgn][12]) .*SORTBY .*@\1")
+    ),
     "a distance can be returned under another name": lambda _, d: d.kind == "fields" and re.search("as_(far|__ve)", str(d.ours)),
     "options that change nothing are taken": _peer_says("non-hybrid query", "Invalid option", "not support phonetics"),
     "empty text finds nothing where it is not indexed": lambda q, d: (
@@ -151,10 +184,13 @@ ACCEPTED: dict[str, Test] = {
         lambda q: _says(q, r"\b(of|x|40)\b") and any(one.has("PHONETIC") for one in q.fields())
     ),
     "shapes can be joined with each other": _in_matches(lambda q: q.query.text.count("@sh") > 1),
-    "a stop word leaves the other alternatives": _in_matches(
-        lambda q: q.query.dialect > 1 and {"or", "stop word"} <= q.query.traits
+    "a stop word leaves the other alternatives": lambda q, d: (
+        q.query.dialect > 1 and {"or", "stop word"} <= q.query.traits and (_finds_others(q, d) or "phonetics" in str(d.ours))
     ),
     "SLOP and INORDER count the words, each at a position of its own": _in_matches(_is_closeness_unclear),
+    "SLOP and INORDER count the words in parentheses": _in_matches(
+        lambda q: (q.uses("slop", "inorder") or q.has("SLOP", "INORDER")) and len(q.query.words) > 2 and "(" in q.query.text
+    ),
     "SLOP and INORDER see all forms of a word": _in_matches(
         lambda q: (q.has("SLOP", "INORDER") or q.uses("slop", "inorder")) and _says(q, STEMMED) and not q.has("VERBATIM")
     ),
@@ -176,8 +212,13 @@ ACCEPTED: dict[str, Test] = {
         lambda q: q.query.words and q.index.fields["t1"].has("NOINDEX") and q.index.fields["t2"].has("PHONETIC")
     ),
     "a word in another field excludes no document": lambda q, d: (
-        d.kind == "matches" and _names_one_text_field(q) and _says(q, r"-\(*[@\w]") and _finds_more(d)
+        d.kind == "matches" and _names_one_text_field(q) and _says(q, r"-\(*[@$\w]") and _finds_more(d)
     ),
+    "an alternative with an excluded word matches in an intersection": lambda q, d: (
+        d.kind == "matches" and {"and", "or"} <= q.query.traits and _says(q, r"\w ?-[a-z]") and _finds_more(d)
+    ),
+    "VECTOR_RANGE yields the distance of each result": _peer_loses_distance,
+    "HIGHLIGHT marks no synonym that is only in another field": _peer_marks_synonym,
     "a shape can be excluded": _in_matches(lambda q: _says(q, r"-\(*@sh")),
     "HIGHLIGHT marks all words that were found": _peer_marks_others,
     "a word is not stemmed for NOSTEM fields": _in_matches(_asks_only_unstemmed),
@@ -204,7 +245,7 @@ ACCEPTED: dict[str, Test] = {
     ),
     "EXPLAINSCORE has one line for a filter": lambda q, d: d.kind == "explanation" and _has_filters(q),
     "results of SORTBY have their scores": lambda q, d: (
-        d.kind == "score" and q.has("SORTBY") and re.search("score.?': (b'0'|0.0[,}])", str(d.theirs))
+        d.kind == "score" and q.has("SORTBY") and re.search("score.?': (b'0'|0(.0)?[,}])", str(d.theirs))
     ),
     "all forms of a word count in an intersection": _in_scores(_has_forms_in_intersection),
     "an alternative that does not match leaves the score alone": _in_scores(
@@ -218,29 +259,45 @@ ACCEPTED: dict[str, Test] = {
     "upper() knows all letters": lambda q, d: _says(q, "upper") and "\\xc3" in str(d.theirs),
     "null does not exist": lambda q, d: _says(q, "(GROUPBY|APPLY).*exists") or _filters_null(q, d),
     "FIRST_VALUE prefers any value to null": lambda q, d: _says(q, "GROUPBY.*GROUPBY.*FIRST_VALUE") and "None" in str(d.theirs),
-    "empty text is a value of its own in GROUPBY": lambda q, d: _says(q, "GROUPBY @\\w+ @") and "b''" in str(d.ours),
+    "FIRST_VALUE compares the groups before and after null": _orders_groups_by_null,
+    "empty text is a value of its own in GROUPBY": lambda q, d: (
+        _says(q, r"GROUPBY @\w+ @") and ("b''" in str(d.ours) or _has_mirrored_groups(q))
+    ),
     "TOLIST joins lists, wherever they come from": lambda q, _: _says(q, "(split|matched_terms).*TOLIST"),
     "what is no number equals nothing": lambda q, d: (
         _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs)
     ),
     "what is no number has no date": lambda q, d: (
-        _says(q, r"(year|day|hour|minute|month)\w*\(abs") and (q.has("FILTER") or re.search("None|Could not", str(d.ours)))
+        _says(q, r"(year|day|hour|minute|month)\w*\(abs")
+        and (
+            q.has("FILTER")
+            or re.search("None|Could not", str(d.ours))
+            or (_says(q, r"GROUPBY.*\(abs\(@.*REDUCE") and _has_gaps(q, "NUMERIC"))
+        )
     ),
+    "what is no number has no remainder": lambda q, d: _says(q, r"\) % ") and "b'nan'" in str(d.ours) and _has_gaps(q, "NUMERIC"),
+    "a remainder does not overflow": lambda q, _: _says(q, r"( \^ |exp\().* % "),
+    "QUANTILE leaves out what is no number": lambda q, _: _says(q, "GROUPBY.*APPLY.*QUANTILE") and _has_gaps(q, "NUMERIC"),
     "dates end before the year 1,000,000": lambda q, d: _says(q, "timefmt") and re.search(r"b'\d{6,}-", str(d.theirs)),
     "MAX may be infinite": lambda q, d: q.has("MAX") and "b'inf'" in str(d.ours),
     "null and 0 are two groups": lambda q, d: _says(q, r"GROUPBY @\w+ @") and re.search("b'0'.*None|None.*b'0'", str(d.ours)),
-    "FORMAT EXPAND also expands samples": lambda q, _: q.has("EXPAND") and q.has("RANDOM_SAMPLE"),
+    "FORMAT EXPAND also expands samples, copies and lists of first values": lambda q, _: (
+        q.has("EXPAND") and _says(q, r"RANDOM_SAMPLE|APPLY @\w+ AS|FIRST_VALUE.*GROUPBY.*TOLIST")
+    ),
     "APPLY copies a value": lambda q, _: _says(
         q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"
     ),
     "matched_terms() has all words, in any step": lambda q, _: (
-        _says(q, "matched_terms") and (q.has("SORTBY") or q.uses("and", "or", "pattern", "optional"))
+        _says(q, "matched_terms") and (q.has("SORTBY") or q.uses("and", "or", "pattern", "optional", "nearest"))
     ),
     "sort keys of numbers begin with #": lambda _, d: d.kind == "sort key" and "b'#" in str(d.ours) and "b'$" in str(d.theirs),
     "empty text is not 0": lambda q, d: q.uses("text as number") or "string ''" in str(d.ours),
     "matched_terms() names synonyms, not their group": lambda q, _: _says(q, "matched_terms") and q.index.synonyms,
     "texts of JSON are compared in all dialects": lambda q, _: (
         q.index.is_json and q.query.dialect > 2 and _says(q, r"(FILTER|APPLY) .* [<>!=]=? [@\"']")
+    ),
+    "geodistance() takes places of JSON in all dialects": lambda q, d: (
+        q.index.is_json and q.query.dialect > 2 and _says(q, r"geodistance\(@") and "nan" in str(d.theirs)
     ),
     "steps compute with the first value of an array": _computes_with_arrays,
     "null, true and [] of JSON are returned whether a field is SORTABLE or not": _has_odd_json,

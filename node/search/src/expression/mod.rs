@@ -202,10 +202,8 @@ fn divide(left: f64, right: f64) -> f64 {
 }
 /// RediSearch: of integers.
 fn remainder(left: f64, right: f64) -> f64 {
-    if left.is_nan() {
-        return f64::NAN;
-    }
-    (left as i64).checked_rem(right as i64).map_or(f64::NAN, |rest| rest as f64)
+    // Adding 0 turns -0 into 0.
+    left.trunc() % right.trunc() + 0.0
 }
 
 fn compare(operator: Operator, left: &Value, right: &Value) -> Result<bool> {

@@ -372,7 +372,7 @@ impl Matches {
         let mut words = Vec::new();
         self.plan.matcher.each_leaf(place, &mut |leaf: &Matcher| {
             if let MatcherKind::Word { text, .. } = &leaf.kind
-                && !text.is_empty()
+                && (place.is_some() || !text.is_empty())
             {
                 words.push(text.clone());
             }

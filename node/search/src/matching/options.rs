@@ -203,7 +203,10 @@ impl Options {
         }
         if !self.filters.is_empty() {
             let root = std::mem::replace(&mut query.root, Node::new(NodeKind::Empty));
-            let all = std::iter::once(root).chain(self.filters.iter().cloned()).collect();
+            // The `*` before KNN adds nothing to a score.
+            let is_placeholder = matches!(root.kind, NodeKind::All) && query.nearest.is_some();
+            let all =
+                (!is_placeholder).then_some(root).into_iter().chain(self.filters.iter().cloned()).collect();
             query.root = Node::new(NodeKind::And(all));
         }
         Ok(query)

@@ -121,7 +121,11 @@ impl<'a> Planner<'a, '_> {
                 attributes.in_order.unwrap_or(true),
             ),
             NodeKind::And(nodes) => {
-                MatcherKind::and(self.nodes(nodes)?, attributes.slop, attributes.in_order.unwrap_or(false))
+                let in_order = attributes.in_order.unwrap_or(false);
+                let counts_positions =
+                    attributes.slop.or(self.options.slop).is_some() || in_order || self.options.in_order;
+                let parts = if counts_positions { self.ungrouped(nodes)? } else { self.nodes(nodes)? };
+                MatcherKind::and(parts, attributes.slop, in_order)
             }
             NodeKind::Or(nodes) => {
                 let mut parts = self.nodes(nodes)?;
@@ -147,6 +151,20 @@ impl<'a> Planner<'a, '_> {
     }
     fn nodes(&mut self, nodes: &[Node]) -> Result<Vec<Matcher>> {
         nodes.iter().map(|node| self.node(node)).collect()
+    }
+
+    /// The parts of an intersection without mere parentheses, so that SLOP and INORDER count each word of `a (b c)`.
+    fn ungrouped(&mut self, nodes: &[Node]) -> Result<Vec<Matcher>> {
+        let mut parts = Vec::new();
+        for node in nodes {
+            match &node.kind {
+                NodeKind::And(inner) if node.attributes == Default::default() => {
+                    parts.extend(self.ungrouped(inner)?)
+                }
+                _ => parts.push(self.node(node)?),
+            }
+        }
+        Ok(parts)
     }
 
     /// Nothing matches in a field of another kind.

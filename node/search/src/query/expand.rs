@@ -68,7 +68,7 @@ fn has_sounds(schema: &Schema, fields: Option<&[Vec<u8>]>) -> bool {
 }
 
 fn is_number(word: &[u8]) -> bool {
-    word.iter().all(u8::is_ascii_digit)
+    word.strip_prefix(b"-").unwrap_or(word).iter().all(u8::is_ascii_digit)
 }
 
 /// Whether the words of some of the fields have stems in the index.

@@ -300,6 +300,7 @@ impl State {
             Kind::Min if self.count > 1 => self.mean = self.mean.min(number),
             Kind::Max if self.count > 1 => self.mean = self.mean.max(number),
             Kind::Min | Kind::Max => self.mean = number,
+            Kind::Quantile(_) if number.is_nan() => {}
             Kind::Quantile(_) => {
                 self.values.numbers.push(number);
                 return size_of::<f64>();

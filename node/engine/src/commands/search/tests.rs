@@ -469,3 +469,38 @@ fn marks_and_separators_keep_to_the_memory_of_a_query() {
     }
     assert!(r.run("FT.SEARCH i hello HIGHLIGHT SUMMARIZE").contains("<b>hello</b>"));
 }
+
+#[test]
+fn slop_and_inorder_count_the_words_in_parentheses() {
+    let mut r = runner();
+    r.all(&["HSET d:3 t 'red oak elm'", "HSET d:4 t 'red elm oak'", "HSET d:5 t 'red oak x y z elm'"]);
+    for query in ["red (oak elm)", "(red oak) elm"] {
+        let reply = r.run(&format!("FT.SEARCH i '{query}' SLOP 0 INORDER NOCONTENT"));
+        assert_eq!(keys(&reply), ["d:3"], "{query}");
+        assert_eq!(found(&mut r, &format!("({query})=>{{$inorder:true}}")), ["d:3", "d:5"], "{query}");
+    }
+}
+
+#[test]
+fn odd_numbers_and_empty_text_give_the_right_values() {
+    let mut r = Runner::default();
+    r.all(&[
+        "FT.CREATE i SCHEMA t TEXT INDEXEMPTY n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+        "HSET a t '' n 4 v aaaa",
+        "HSET b t x n -1",
+    ]);
+    for (line, last) in [
+        ("FT.SEARCH i '(-12)=>{$phonetic:true}'", ":0"),
+        (
+            "FT.SEARCH i '*=>[KNN 1 @v $p]' PARAMS 2 p aaaa FILTER n 0 9 SCORER DISMAX WITHSCORES NOCONTENT",
+            "1",
+        ),
+        ("FT.AGGREGATE i * APPLY '(2^64)%7' AS r", "2"),
+        ("FT.AGGREGATE i * APPLY '(0-4)%2' AS r", "0"),
+        ("FT.AGGREGATE i \"''\" APPLY matched_terms() AS r", ""),
+        ("FT.AGGREGATE i * LOAD 1 @n APPLY abs(sqrt(@n)) AS r GROUPBY 0 REDUCE QUANTILE 2 @r 1", "2"),
+    ] {
+        let reply = r.run(&format!("{line} DIALECT 2"));
+        assert_eq!(reply.lines().last(), Some(last), "{line}: {reply}");
+    }
+}
