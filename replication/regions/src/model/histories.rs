@@ -486,7 +486,8 @@ fn what_one_region_writes_alone_is_kept_when_it_is_filled_again() {
 
 #[test]
 fn a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm() {
-    for seed in seeds(3000).chain([1_001_529, 1_030_217, 1_031_458]) {
+    let (mut alarms, seeds, with_alarm) = (0, seeds(3000), [1_001_529, 1_030_217, 1_031_458]);
+    for seed in seeds.clone().chain(with_alarm) {
         let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
         let go_on = |history: &mut History| (0..history.rng.below(8)).for_each(|_| history.step(40, 30));
         let mut others = history.world.numbers();
@@ -518,11 +519,13 @@ fn a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm() {
                 history.world.flow(from, to, RegionSet::default());
             }
             assert!(history.world.mend(leaving));
+            alarms += 1;
         }
         go_on(&mut history);
         history.world.settle(true);
         history.expect_all_additions(seed % 2 == 0);
     }
+    assert!(alarms <= with_alarm.len() + seeds.count().div_ceil(500), "{alarms}");
 }
 
 impl History {
