@@ -26,6 +26,8 @@ struct World {
     cut: Vec<usize>,
     /// Versions that are sent to this node get lost.
     uninformed: Option<usize>,
+    /// The leader's answers to this node get lost.
+    unanswered: Option<usize>,
     /// These hear each other alone.
     apart: Vec<usize>,
     /// These two do not hear each other.
@@ -51,6 +53,7 @@ impl World {
             answers: BTreeMap::new(),
             cut: Vec::new(),
             uninformed: None,
+            unanswered: None,
             apart: Vec::new(),
             parted: Vec::new(),
             loss: None,
@@ -135,6 +138,9 @@ impl World {
         let is_own = index == from;
         let is_version = matches!(packet.message, Message::Decided { .. } | Message::DecidedFull { .. });
         if is_version && self.uninformed == Some(index) && !is_own {
+            return;
+        }
+        if matches!(packet.message, Message::Answer { .. }) && self.unanswered == Some(index) {
             return;
         }
         if !is_own && (self.cut.contains(&from) || self.cut.contains(&index)) {
@@ -454,6 +460,30 @@ fn a_leader_that_ends_has_a_successor_at_once() {
     world.kill(leader);
     world.run(10);
     assert_eq!((0..6).filter(|i| *i != leader && world.core(*i).is_leader()).count(), 1);
+}
+
+#[test]
+fn a_move_that_ends_before_its_start_is_answered_is_neither_refused_nor_repeated() {
+    for is_cancelled in [false, true] {
+        let mut world = World::created(3, 3);
+        let leader = (0..6).find(|i| world.core(*i).is_leader()).unwrap();
+        let [asking, source] = [1, 2].map(|n| (leader + n) % 3);
+        let [(to, epoch_to), (from, epoch_from)] = [asking, source].map(|i| world.core(i).tenure().unwrap());
+        let start = Request::MoveStart { id: 7, slots: world.topo(source).slots_of(from), from, to };
+        world.unanswered = Some(asking);
+        world.step(asking, Event::Command { token: 900, command: Command::Decide(start) });
+        world.run(20);
+        let end = match is_cancelled {
+            true => Request::MoveCancel { id: 7 },
+            false => Request::MoveCommit { id: 7, epoch_from, epoch_to },
+        };
+        assert_eq!(world.ask(source, Command::Decide(end)), Ok(Outcome::Done));
+        assert_eq!(world.ask(leader, Command::Resign), Ok(Outcome::Done));
+        world.unanswered = None;
+        world.run(2000);
+        assert_eq!(world.answers.get(&900), Some(&Ok(Outcome::Done)));
+        assert_eq!(world.topo(asking).moves, []);
+    }
 }
 
 /// The primary gives its lease back before the hand-over is decided, so an ordinary failover may come first.

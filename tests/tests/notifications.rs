@@ -55,7 +55,8 @@ fn smigrated_names_what_cluster_slots_names() {
     let over = next(&mut client);
     let target = named_by_slots(&mut other, 7);
     assert_eq!((&over[0][..], over[2].clone()), ("SMIGRATED", format!("[[{source} {target} 5-9]]")));
-    assert!(over[1] > begun[1], "each has a number of its own");
+    let number = |message: &[String]| message[1].parse::<u64>().expect("a number");
+    assert!(number(&over) > number(&begun), "each has a number of its own: {begun:?} {over:?}");
 
     let failover = || (!nodes[1].client().call("CLUSTER FAILOVER").is_error()).then_some(());
     wait_for("a failover", failover);

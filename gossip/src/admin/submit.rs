@@ -7,7 +7,7 @@ use super::{Change, Context, Outcome, Refusal, Request, apply};
 use crate::core::Core;
 use crate::effect::{Effect, Peer};
 use crate::quorum::{Pending, Role};
-use crate::topology::{Ballot, Primary};
+use crate::topology::{Ballot, Primary, Topology};
 use crate::wire::Message;
 use proto::{Boot, Epoch, Mono, NodeId, Now, SlotRange};
 use std::collections::BTreeMap;
@@ -33,6 +33,18 @@ struct Outstanding {
     deadline: Mono,
     hint: Option<NodeId>,
     decided: Option<(Outcome, Epoch)>,
+}
+
+impl Outstanding {
+    /// `None`: this version is not known to have the change.
+    fn outcome_in(&self, topo: &Topology) -> Option<Outcome> {
+        match (&self.request, &self.decided) {
+            // The answer may be lost, and a move ends by itself. Another leader would then refuse it, or start it again.
+            (Request::MoveStart { id, .. }, _) if topo.find_move(*id).is_some() => Some(Outcome::Done),
+            (_, Some((outcome, ver))) if *ver <= topo.ver => Some(outcome.clone()),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -330,15 +342,9 @@ impl Core {
 
     /// Answers what is decided and in force here.
     pub(crate) fn settle_submissions(&mut self, out: &mut Vec<Effect>) {
-        let ver = self.record.topology.ver;
-        let settled: Vec<(u64, Outcome)> = self
-            .submissions
-            .open
-            .iter()
-            .filter_map(|(id, o)| {
-                o.decided.clone().filter(|(_, v)| *v <= ver).map(|(outcome, _)| (*id, outcome))
-            })
-            .collect();
+        let open = self.submissions.open.iter();
+        let settled: Vec<(u64, Outcome)> =
+            open.filter_map(|(id, o)| Some((*id, o.outcome_in(&self.record.topology)?))).collect();
         for (id, outcome) in settled {
             self.complete(id, Ok(outcome), out);
         }
