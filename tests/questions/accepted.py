@@ -134,6 +134,7 @@ def _has_mirrored_groups(question: Question) -> bool:
 def _orders_groups_by_null(question: Question, difference: Difference) -> bool:
     """At a group whose BY value is null, the peer's FIRST_VALUE forgets the groups before it."""
     names = re.findall(r"GROUPBY.*GROUPBY.* BY '@(\w+)'", question.line())
+    names += [field for field, _ in re.findall(r"TOLIST 1 '@(\w+)' AS (\w+) .*GROUPBY.* BY '@\2'", question.line())]
     return difference.kind == "value" and any(None in _values(question, name) for name in names)
 
 
@@ -141,7 +142,8 @@ def _peer_loses_distance(question: Question, difference: Difference) -> bool:
     """It drops the distance of some results of VECTOR_RANGE in an intersection, and sorts these last."""
     is_lost = "b'far'" in str(difference.ours) and "b'far'" not in str(difference.theirs)
     is_misplaced = difference.kind in ("order", "sort key") and question.sorted_by == "far" and question.uses("not", "shape")
-    return ") @ve:[VECTOR_RANGE" in question.query.text and (is_lost or is_misplaced)
+    is_intersection = ") @ve:[VECTOR_RANGE" in question.query.text or question.has("INKEYS")
+    return is_intersection and question.uses("within") and (is_lost or is_misplaced)
 
 
 def _peer_marks_synonym(question: Question, difference: Difference) -> bool:
@@ -165,7 +167,7 @@ ACCEPTED: dict[str, Test] = {
     "HIGHLIGHT returns other fields as they are": _peer_says("is not in schema"),
     "rows can be sorted again behind MAX or LIMIT": lambda q, d: _peer_says("Multiple SORTBY")(q, d) and q.has("MAX", "LIMIT"),
     "rows can be sorted by what was computed behind LIMIT": lambda q, d: (
-        (_peer_says("nor in schema")(q, d) and q.has("LIMIT")) or _says(q, r"LIMIT .*APPLY .* AS ([tgn][12]) .*SORTBY .*@\1")
+        (_peer_says("nor in schema")(q, d) and q.has("LIMIT")) or _says(q, r"LIMIT .*APPLY .* AS ([tgn][12]|at) .*SORTBY .*@\1")
     ),
     "a distance can be returned under another name": lambda _, d: d.kind == "fields" and re.search("as_(far|__ve)", str(d.ours)),
     "options that change nothing are taken": _peer_says("non-hybrid query", "Invalid option", "not support phonetics"),
@@ -255,6 +257,9 @@ ACCEPTED: dict[str, Test] = {
     "a tag that is named twice counts once": _in_scores(lambda q: len(set(q.query.tags)) < len(q.query.tags)),
     # Values.
     "AVG leaves out rows without a number": lambda q, _: q.has("AVG") and _has_gaps(q, "NUMERIC"),
+    "COUNT_DISTINCT counts no null that a function has made": lambda q, d: (
+        d.kind == "value" and _says(q, r"(lower|upper)\(@\w+\) AS (\w+) .*COUNT_DISTINCT @\2") and _has_gaps(q, "TEXT", "TAG")
+    ),
     "COUNT_DISTINCTISH is exact": lambda q, _: q.has("COUNT_DISTINCTISH"),
     "upper() knows all letters": lambda q, d: _says(q, "upper") and "\\xc3" in str(d.theirs),
     "null does not exist": lambda q, d: _says(q, "(GROUPBY|APPLY).*exists") or _filters_null(q, d),
@@ -284,6 +289,7 @@ ACCEPTED: dict[str, Test] = {
     "FORMAT EXPAND also expands samples, copies and lists of first values": lambda q, _: (
         q.has("EXPAND") and _says(q, r"RANDOM_SAMPLE|APPLY @\w+ AS|FIRST_VALUE.*GROUPBY.*TOLIST")
     ),
+    "FORMAT EXPAND expands every item of TOLIST": lambda q, d: q.has("EXPAND") and q.has("TOLIST") and "[b'[" in str(d.theirs),
     "APPLY copies a value": lambda q, _: _says(
         q, r"APPLY @\w+ AS .*(SORTBY|REDUCE)|(to_str|substr)\(@(\w+).*( AS \3|GROUPBY|SORTBY|LOAD)"
     ),

@@ -131,7 +131,7 @@ def _rank(question: Question, row: Row) -> Reply:
         return (None if "|@ve" in question.query.text else key) if question.sorted_by else row[SCORE]
     value = question.index.documents[key.decode()].get(by.member)
     if by.path.endswith("[*]") and not isinstance(value, list):
-        return None
+        value = list(value.values()) if isinstance(value, dict) else None
     value = next(iter(value), None) if isinstance(value, list) else value
     return None if value is None else str(value).lower().encode()
 
