@@ -3,6 +3,7 @@
 import argparse
 import os
 import random
+import re
 import signal
 import sys
 import time
@@ -17,6 +18,8 @@ from table import Step, Table
 COMMITS_MAX = 150
 # Steps take up to a few thousand seeds in a row, and some programs multiply them.
 SEEDS = 10**9
+# The summary repeats so much of a failed step's output.
+CAUSE_LINES, CAUSE_WIDTH = 16, 300
 
 
 def arguments(script: str) -> argparse.Namespace:
@@ -75,6 +78,13 @@ def hunt(table: Table, steps: list[Step], options: argparse.Namespace) -> Iterat
             return
 
 
+def cause_of(result: Result) -> str:
+    """The messages of failed Rust tests, or else the end of the output. Readers of a long log often see only its end."""
+    panics = re.findall(r"^thread .* panicked at .*(?:\n.+){1,3}", result.output, re.MULTILINE)
+    lines = "\n".join(panics or [result.output]).splitlines()
+    return "\n".join(line[:CAUSE_WIDTH] for line in lines[-CAUSE_LINES:])
+
+
 def report(script: str, results: list[Result], seconds: float) -> None:
     print(f"\n=== .ci/{script} took {seconds:.0f} s\n{'step':<20} {'seconds':>8} {'processor':>10}")
     for result in results:
@@ -84,7 +94,7 @@ def report(script: str, results: list[Result], seconds: float) -> None:
     for result in failed:
         if script in result.step.counts and result.seconds:
             words = f"--seed {result.seed} 1 " if script == "hunt" else ""
-            print(f"To repeat it: .ci/{script} {words}{result.step.name}")
+            print(f"\n{cause_of(result)}\nTo repeat it: .ci/{script} {words}{result.step.name}")
     print(f"steps: {len(results) - len(failed)} passed, {len(failed)} failed")
 
 

@@ -4,6 +4,7 @@ import pytest
 
 import process
 from last_long import LastLong
+from main import cause_of
 from schedule import next_step, run_all
 from table import SCRIPTS, Step, Table
 
@@ -66,3 +67,9 @@ def test_the_oldest_steps_are_those_that_never_passed_or_longest_ago(tmp_path):
     assert [step.name for step in LastLong(tmp_path).oldest(steps, 6, 1)] == ["old", "never"]
     (tmp_path / "changed").touch()
     assert LastLong(tmp_path).clean_commit() is None
+
+
+def test_the_summary_repeats_a_panic_from_far_above_or_else_the_last_lines():
+    panic, rest = "thread 'a' (7) panicked at a.rs:1:1:\nthe reason", "\n\n" + "line\n" * 100 + "last"
+    causes = [cause_of(process.Result(step("a"), 1, "exit code 1", output=output)) for output in (panic + rest, rest)]
+    assert causes == [panic, "line\n" * 15 + "last"]
