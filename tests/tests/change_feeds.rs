@@ -296,3 +296,27 @@ fn the_home_region_tells_of_the_writes_of_all_regions_once() {
     us.client().ok("SET h 1");
     assert_eq!(entries(&mut eu.client(), "s", 5, "event lost")[3..], ["gap -1", "set"]);
 }
+
+#[test]
+fn the_home_region_tells_of_changes_to_a_string_that_it_has_evicted() {
+    let [eu, us] = regions::start(&[]);
+    us.client().ok("SET bits 0");
+    regions::settle(&[&us], 1);
+    regions::rest(&[&eu, &us]);
+    eu.client().ok("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
+    eventually("it is evicted", || eu.run("DBSIZE") == "0");
+    eu.client().ok("CONFIG SET maxmemory 1gb notify-keyspace-events KA");
+    regions::tool(&eu, &["set", "region-home", "s eu"]);
+    assert_eq!(set_feeds(&mut eu.client(), "stream s values 99"), "OK");
+    let mut subscriber = eu.client();
+    subscriber.ok("SUBSCRIBE __keyspace@0__:bits");
+    let writes =
+        [("SETBIT bits 7 1", "setrange"), ("EXPIRE bits 900", "expire"), ("PERSIST bits", "persist")];
+    for (before, (line, event)) in writes.into_iter().enumerate() {
+        us.client().ok(line);
+        let all = entries(&mut eu.client(), "s", before + 1, "event key type omitted");
+        assert_eq!(all[before..], [format!("{event} bits string evicted")]);
+        assert_eq!(flat(&subscriber.receive().unwrap()), format!("message __keyspace@0__:bits {event}"));
+    }
+    assert_eq!([eu.run("EXISTS bits"), us.run("GET bits")], ["0", "1"]);
+}

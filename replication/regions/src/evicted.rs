@@ -169,11 +169,22 @@ impl Merge<'_> {
         {
             return false;
         }
+        let is_new_range = |(address, item): &(Address<'_>, &Item)| {
+            address.part != Part::Expiry
+                && self.write.ledger.record(*address).is_none_or(|own| item.version > own.version)
+        };
+        if records.iter().any(is_new_range) {
+            self.write.values.note_bits_of_evicted(key);
+        }
         self.take_ranges(key, kind, records);
         let ledger = &mut *self.write.ledger;
         if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
             ledger.change(*address, |own| own.merge(expiry));
-            ledger.note_evicted(key, kind, ledger.recorded_expiry(key).unwrap_or(expiry_ms));
+            let merged_ms = ledger.recorded_expiry(key).unwrap_or(expiry_ms);
+            ledger.note_evicted(key, kind, merged_ms);
+            if merged_ms != expiry_ms {
+                self.write.values.note_expiry_of_evicted(key, merged_ms);
+            }
         }
         true
     }

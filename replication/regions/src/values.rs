@@ -62,6 +62,12 @@ pub trait Values {
     /// The last call about the key of [`Values::begin_merge`].
     #[doc(hidden)]
     fn end_merge(&mut self, _key: &[u8], _cause: Cause) {}
+    /// Another region has overwritten bits of a string that stays evicted here.
+    #[doc(hidden)]
+    fn note_bits_of_evicted(&mut self, _key: &[u8]) {}
+    /// Another region has changed the expiry time of such a string.
+    #[doc(hidden)]
+    fn note_expiry_of_evicted(&mut self, _key: &[u8], _at_ms: Option<i64>) {}
     /// The key is of this kind, or is not there.
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]);
     /// Overwrites bits of a whole value, which is made or grows by zeros as need be (R22). `bytes`: see [`Bits::copy`].

@@ -172,6 +172,16 @@ impl Notes {
         self.list.extract_if(first.., is_repeated).for_each(drop);
     }
 
+    /// A string has changed that only other regions have, so its entry has no value.
+    pub fn note_evicted(&mut self, feeds: &Feeds, db: u16, key: &[u8], class: u32, event: &str) {
+        let (set, omitted) = (self.covering(feeds, db, key), value::omitted(Kind::Str, "evicted"));
+        for (index, definition) in taking(&self.catalogue, set, class) {
+            let fields = if definition.value_bytes_max == 0 { &[][..] } else { &omitted };
+            let entry = Entry { event: event.as_bytes(), key: Some(key), fields };
+            self.pending.add(&self.catalogue, index, Slot::of_key(key), Some(entry));
+        }
+    }
+
     /// All keys of a slot in a database are gone, or are others.
     pub fn note_flush(&mut self, feeds: &Feeds, db: u16, slot: Slot) {
         self.add_for_slot(
@@ -305,7 +315,7 @@ impl<'a> Maker<'a> {
             let fields = match &copied {
                 _ if definition.value_bytes_max == 0 => Some(&[][..]),
                 Some(Copied { value: Some((kind, size)), .. }) if *size > definition.value_bytes_max => {
-                    without_value = value::too_large(*kind);
+                    without_value = value::omitted(*kind, "size");
                     Some(&without_value[..])
                 }
                 Some(copied) => Some(&self.copies[copied.fields.clone()]),

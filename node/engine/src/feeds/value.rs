@@ -27,11 +27,11 @@ pub(super) fn copy(value: Option<ValueRef<'_>>, bytes_max: usize, now_ms: i64, o
     Copied { fields: start..out.len(), value }
 }
 
-/// The fields of a value that is too large for a feed.
-pub(super) fn too_large(kind: Kind) -> Vec<u8> {
+/// The fields of a value that an entry cannot have.
+pub(super) fn omitted(kind: Kind, reason: &str) -> Vec<u8> {
     let mut out = Vec::new();
     push_field(&mut out, b"", b"type", kind.name().as_bytes());
-    push_field(&mut out, b"", b"omitted", b"size");
+    push_field(&mut out, b"", b"omitted", reason.as_bytes());
     out
 }
 

@@ -44,6 +44,18 @@ impl Keys<'_> {
     #[cold]
     pub(super) fn note_event(&mut self, key: &[u8], class: u32, name: &'static str) {
         self.note_for_feeds(key, Some((class, name)));
+        self.note_for_subscribers(key, class, name);
+    }
+
+    /// As [`Keys::event`], for a string that only other regions have.
+    #[cold]
+    pub(crate) fn event_of_evicted(&mut self, key: &[u8], class: u32, name: &'static str) {
+        self.note_evicted_for_feeds(key, class, name);
+        self.note_for_subscribers(key, class, name);
+    }
+
+    #[inline(always)]
+    fn note_for_subscribers(&mut self, key: &[u8], class: u32, name: &'static str) {
         if self.settings.notify_keyspace_events & class != 0 {
             self.effects.events.push(Event { name, db: self.db, key: key.to_vec(), fields: Vec::new() });
         }

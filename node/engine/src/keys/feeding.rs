@@ -25,6 +25,14 @@ impl Keys<'_> {
         }
     }
 
+    /// A string has changed that only other regions have.
+    pub(super) fn note_evicted_for_feeds(&mut self, key: &[u8], class: u32, event: &str) {
+        if let Some(feeds) = self.feeds {
+            self.effects.feed_notes.note_evicted(feeds, self.db, key, class, event);
+            self.heed_notes();
+        }
+    }
+
     /// A key may be about to go.
     #[inline]
     pub(crate) fn note_last_value(&mut self, key: &[u8]) {

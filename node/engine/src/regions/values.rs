@@ -19,6 +19,10 @@ pub(super) fn with_time_of(kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Ve
     rule_of_kind(kind).and_then(|rule| rule.with_time_of(value, timed)).unwrap_or_else(|| timed.to_vec())
 }
 
+fn expiry_event(at_ms: Option<i64>) -> &'static str {
+    if at_ms.is_some() { "expire" } else { "persist" }
+}
+
 /// For a batch that leaves.
 pub(super) struct Source<'a> {
     pub keyspace: &'a Keyspace,
@@ -167,6 +171,12 @@ impl Values for Target<'_, '_> {
         }
         keys.join_merge_steps(first, is_there);
     }
+    fn note_bits_of_evicted(&mut self, key: &[u8]) {
+        self.0.get_mut().keys.event_of_evicted(key, notify::STRING, "setrange");
+    }
+    fn note_expiry_of_evicted(&mut self, key: &[u8], at_ms: Option<i64>) {
+        self.0.get_mut().keys.event_of_evicted(key, notify::GENERIC, expiry_event(at_ms));
+    }
     fn set(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         rule_of_kind(kind).expect("it was checked").set(self.0.get_mut(), key, name, value);
     }
@@ -192,7 +202,7 @@ impl Values for Target<'_, '_> {
             None => change.replay(&[b"PERSIST", key]),
         }
         change.keys.set_expire(key, at_ms);
-        change.keys.changed(key, notify::GENERIC, if at_ms.is_some() { "expire" } else { "persist" });
+        change.keys.changed(key, notify::GENERIC, expiry_event(at_ms));
     }
 
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
