@@ -17,6 +17,8 @@ struct Node {
     position: Position,
 }
 
+type MessageFilter = fn(&Message) -> bool;
+
 struct World {
     nodes: Vec<Node>,
     us: u64,
@@ -26,8 +28,8 @@ struct World {
     cut: Vec<usize>,
     /// Versions that are sent to this node get lost.
     uninformed: Option<usize>,
-    /// The leader's answers to this node get lost.
-    unanswered: Option<usize>,
+    /// Messages of one kind to this node get lost.
+    lost: Option<(usize, MessageFilter)>,
     /// These hear each other alone.
     apart: Vec<usize>,
     /// These two do not hear each other.
@@ -53,7 +55,7 @@ impl World {
             answers: BTreeMap::new(),
             cut: Vec::new(),
             uninformed: None,
-            unanswered: None,
+            lost: None,
             apart: Vec::new(),
             parted: Vec::new(),
             loss: None,
@@ -140,7 +142,7 @@ impl World {
         if is_version && self.uninformed == Some(index) && !is_own {
             return;
         }
-        if matches!(packet.message, Message::Answer { .. }) && self.unanswered == Some(index) {
+        if self.lost.is_some_and(|(to, is_lost)| to == index && is_lost(&packet.message)) {
             return;
         }
         if !is_own && (self.cut.contains(&from) || self.cut.contains(&index)) {
@@ -451,6 +453,46 @@ fn a_primary_that_ends_waits_for_no_heir_when_all_nodes_end() {
     assert_eq!(world.answers.get(&99), Some(&Err(Refusal::Changed)));
 }
 
+/// The primary 0 hands over to its replica 1, which does not tell its position. Returns after `silence_ms`.
+fn hand_over_to_a_slow_replica((asking, command): (usize, Command), silence_ms: u64) -> World {
+    let mut world = World::created(1, 2);
+    let witness = Request::Replicate { node: world.id(2), target: world.id(2) };
+    assert_eq!(world.ask(2, Command::Decide(witness)), Ok(Outcome::Done));
+    world.step(asking, Event::Command { token: 99, command });
+    world.lost = Some((1, |message| matches!(message, Message::PositionAsk { .. })));
+    world.run(silence_ms);
+    world
+}
+
+/// D23
+#[test]
+fn a_planned_failover_waits_for_a_replica_that_is_slow_to_answer() {
+    for command in [(0, Command::ShutDown), (1, Command::Failover(FailoverMode::Default))] {
+        let mut world = hand_over_to_a_slow_replica(command, 500);
+        world.lost = None;
+        world.run(200);
+        assert_eq!(world.answers.get(&99), Some(&Ok(Outcome::Done)));
+        assert!(world.serves(1));
+    }
+}
+
+/// D23
+#[test]
+fn a_primary_whose_replica_stays_silent_serves_again_unless_it_ends() {
+    let world = hand_over_to_a_slow_replica((1, Command::Failover(FailoverMode::Default)), 1000);
+    assert_eq!((world.answers.get(&99), world.serves(0)), (Some(&Err(Refusal::Changed)), true));
+
+    let mut world = hand_over_to_a_slow_replica((0, Command::ShutDown), 1000);
+    assert_eq!((world.answers.get(&99), world.serves(0)), (Some(&Err(Refusal::NotCaughtUp)), false));
+    let term = world.topo(2).shard_of(world.id(0)).unwrap().epoch;
+    world.step(0, Event::Ending);
+    world.run(1000);
+    assert_eq!(world.topo(2).shard_of(world.id(0)).unwrap().epoch, term);
+    world.lost = None;
+    world.run(200);
+    assert!(world.serves(1), "no lease was left to wait for");
+}
+
 #[test]
 fn a_leader_that_ends_has_a_successor_at_once() {
     let mut world = World::created(3, 3);
@@ -470,7 +512,7 @@ fn a_move_that_ends_before_its_start_is_answered_is_neither_refused_nor_repeated
         let [asking, source] = [1, 2].map(|n| (leader + n) % 3);
         let [(to, epoch_to), (from, epoch_from)] = [asking, source].map(|i| world.core(i).tenure().unwrap());
         let start = Request::MoveStart { id: 7, slots: world.topo(source).slots_of(from), from, to };
-        world.unanswered = Some(asking);
+        world.lost = Some((asking, |message| matches!(message, Message::Answer { .. })));
         world.step(asking, Event::Command { token: 900, command: Command::Decide(start) });
         world.run(20);
         let end = match is_cancelled {
@@ -479,7 +521,7 @@ fn a_move_that_ends_before_its_start_is_answered_is_neither_refused_nor_repeated
         };
         assert_eq!(world.ask(source, Command::Decide(end)), Ok(Outcome::Done));
         assert_eq!(world.ask(leader, Command::Resign), Ok(Outcome::Done));
-        world.unanswered = None;
+        world.lost = None;
         world.run(2000);
         assert_eq!(world.answers.get(&900), Some(&Ok(Outcome::Done)));
         assert_eq!(world.topo(asking).moves, []);

@@ -136,10 +136,14 @@ impl Core {
             self.send(to, Message::HandOverRefused { shard, reason: Refusal::NotCaughtUp }, out);
         }
         if let Some(token) = draining.token {
-            // The process ends anyway: the lease is given back, so that others need not wait for it.
-            self.release_tenure(out);
-            out.push(Effect::Answer { token, result: Err(Refusal::NotCaughtUp) });
+            self.end_without_heir(token, out);
         }
+    }
+
+    /// The process ends anyway: the lease is given back, so that others need not wait for it (D23).
+    pub(crate) fn end_without_heir(&mut self, token: u64, out: &mut Vec<Effect>) {
+        self.release_tenure(out);
+        out.push(Effect::Answer { token, result: Err(Refusal::NotCaughtUp) });
     }
 
     pub(crate) fn tick_draining(&mut self, now: Now, out: &mut Vec<Effect>) {

@@ -23,6 +23,7 @@ use std::sync::Arc;
 /// Reports about a shard whose primary may be replaced.
 #[derive(Debug)]
 pub(crate) struct Collecting {
+    began: Mono,
     pub deadline: Mono,
     reports: BTreeMap<NodeId, Report>,
 }
@@ -192,12 +193,21 @@ impl Core {
         let preferred = leader.preferred.get(&shard.id).copied();
         // A primary that hands over is about to say to whom.
         let hands_over = reports.get(&shard.primary.node).is_some_and(|report| report.position.is_draining);
-        let has_time =
-            leader.failovers.get(&shard.id).is_some_and(|collecting| now.mono < collecting.deadline);
-        if hands_over && has_time && preferred.is_none() {
+        let &Collecting { began, deadline, .. } = leader.failovers.get(&shard.id)?;
+        if hands_over && now.mono < deadline && preferred.is_none() {
             return None;
         }
         let choice = self.choose(shard, &reports, preferred, all_answered);
+        // D23: that primary gets the next term only after a longer wait for its replicas.
+        let stays = hands_over && choice.is_some_and(|(process, _)| process == shard.primary);
+        let is_awaited =
+            |m: &NodeId| !reports.contains_key(m) && self.membership.health(*m) != Health::Failed;
+        if stays && now.mono < began + self.times.election * 2 && shard.members.iter().any(is_awaited) {
+            self.ask_positions_again(now, shard, out);
+            return None;
+        }
+        let is_exiting = stays && !all_answered && self.is_ending(shard.primary.node);
+        let choice = choice.filter(|_| !is_exiting);
         if choice.is_none() {
             self.marks.hit(Mark::NoCandidate);
             self.note_wait(now, shard, |member| reports.contains_key(&member));
@@ -254,7 +264,8 @@ impl Core {
         let deadline = now.mono + self.times.position_window;
         let Role::Leader(leader) = &mut self.role else { return };
         let collecting = leader.failovers.entry(shard.id);
-        collecting.or_insert_with(|| Collecting { deadline, reports: BTreeMap::new() }).deadline = deadline;
+        let first = || Collecting { began: now.mono, deadline, reports: BTreeMap::new() };
+        collecting.or_insert_with(first).deadline = deadline;
         for member in &shard.members {
             self.send(*member, Message::PositionAsk { shard: shard.id }, out);
         }

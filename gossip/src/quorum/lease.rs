@@ -81,7 +81,7 @@ impl Core {
                 }
             }
             _ => {
-                self.end_draining(out);
+                let shutdown = self.draining.take().and_then(|draining| draining.token);
                 self.tenure = Some(Tenure {
                     shard: shard.id,
                     epoch: shard.epoch,
@@ -98,6 +98,9 @@ impl Core {
                 if shard.strict && !is_whole && !self.mutated(Mutation::D6) {
                     // D16: what I hold is not what the set was promised.
                     self.release_tenure(out);
+                }
+                if let Some(token) = shutdown {
+                    self.end_without_heir(token, out);
                 }
             }
         }

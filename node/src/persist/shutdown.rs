@@ -335,6 +335,7 @@ impl<E: Env> Persist<E> {
                         // All nodes are told to end.
                         return tracing::info!("No replica is left to take over");
                     }
+                    Ok(Err(gossip::Refusal::NotCaughtUp)) => break,
                     Ok(Err(reason)) => return tracing::warn!("No replica has taken over: {reason}"),
                     _ => return self.redirect_clients(asked).await,
                 }
