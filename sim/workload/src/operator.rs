@@ -161,7 +161,10 @@ impl<'a> Operator<'a> {
             eventually(async || {
                 // Its snapshot waits for rewrites of the log. With the plan's delay these take a minute for some thousand keys.
                 if begun.elapsed() > Duration::from_secs(30) {
-                    self.links.call(mv.source.primary, command("CONFIG SET rdb-key-save-delay 0")).await;
+                    // A replica may have become the source.
+                    for copy in mv.source.replicas.iter().chain([&mv.source.primary]) {
+                        self.links.call(*copy, command("CONFIG SET rdb-key-save-delay 0")).await;
+                    }
                 }
                 let moves = self.links.ask(node.address, "CLUSTER GETSLOTMIGRATIONS").await?;
                 let is_primary =

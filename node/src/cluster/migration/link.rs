@@ -37,6 +37,8 @@ pub(super) struct Progress {
     /// Commands sent, and replies to them.
     pub(super) sent: Cell<u64>,
     pub(super) acked: Cell<u64>,
+    /// Those of `sent` that have left the buffer. A slow snapshot takes long to fill it.
+    flushed: Cell<u64>,
     /// Of the largest value. The last piece of a graph may build an index of all the others.
     restore_bytes_max: Cell<usize>,
     /// The last reply that was a number.
@@ -365,6 +367,7 @@ impl<E: Env> Out<E> {
         if self.buf.is_empty() {
             return Ok(());
         }
+        self.progress.flushed.set(self.progress.sent.get());
         let write = tokio::time::timeout(
             SILENCE * 4 + self.progress.time_to_restore(),
             self.writer.write_all(&self.buf),
@@ -427,13 +430,15 @@ async fn read_replies<S: tokio::io::AsyncRead>(
     level: Option<FeatureLevel>,
     progress: Rc<Progress>,
 ) {
-    let (mut replies, mut silent_for) = (Connection::new(reader, SILENCE), Duration::ZERO);
+    /// Silence is counted in such steps, since a command may leave at the end of one.
+    const STEP: Duration = Duration::from_secs(1);
+    let (mut replies, mut silent_for) = (Connection::new(reader, STEP), Duration::ZERO);
     loop {
         let value = match replies.any_reply().await {
             Ok(value) => value,
-            Err(LinkEnd::TimedOut) if progress.sent.get() == progress.acked.get() => continue,
-            Err(LinkEnd::TimedOut) if silent_for < progress.time_to_restore() => {
-                silent_for += SILENCE;
+            Err(LinkEnd::TimedOut) if progress.flushed.get() == progress.acked.get() => continue,
+            Err(LinkEnd::TimedOut) if silent_for + STEP < SILENCE + progress.time_to_restore() => {
+                silent_for += STEP;
                 continue;
             }
             Err(LinkEnd::TimedOut) => return progress.fail("the target is silent"),
@@ -488,10 +493,21 @@ mod tests {
     async fn a_target_may_be_silent_for_longer_with_a_large_value() {
         for (bytes, seconds) in [(1000, 5), (40 << 20, 45)] {
             let progress =
-                Progress { sent: 1.into(), restore_bytes_max: bytes.into(), ..Progress::default() };
+                Progress { flushed: 1.into(), restore_bytes_max: bytes.into(), ..Progress::default() };
             let ((link, _target), begun) = (tokio::io::duplex(64), tokio::time::Instant::now());
             read_replies(tokio::io::split(link).0, None, progress.into()).await;
             assert_eq!(begun.elapsed().as_secs(), seconds);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_counts_from_when_a_command_leaves_the_buffer() {
+        let progress = Rc::new(Progress { sent: 1.into(), ..Progress::default() });
+        let ((link, _target), begun) = (tokio::io::duplex(64), tokio::time::Instant::now());
+        let mut replies = std::pin::pin!(read_replies(tokio::io::split(link).0, None, progress.clone()));
+        assert!(tokio::time::timeout(Duration::from_millis(19_900), &mut replies).await.is_err());
+        progress.flushed.set(1);
+        replies.await;
+        assert_eq!(begun.elapsed().as_secs(), 24);
     }
 }
