@@ -5,6 +5,7 @@ use super::calls::{NoAnswer, READ, word};
 use super::list::{BYTES_MAX, Contents, Prepared};
 use super::version::ListId;
 use crate::env::Env;
+use futures_util::future::select_ok;
 use proto::NodeId;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,13 +60,27 @@ impl<E: Env> Sharer<E> {
         id: &ListId,
         sources: &[NodeId],
     ) -> Result<Arc<Prepared>, String> {
-        for source in sources {
+        let quickest = self.quickest_with(id, sources).await;
+        for source in quickest.iter().chain(sources) {
             if let Ok(bytes) = self.fetch(id, *source).await {
                 let id = id.clone();
                 return self.aside(move |shared| Prepared::new(shared, (id, bytes))).await;
             }
         }
         Err(format!("no node that answers has the list {id}"))
+    }
+
+    /// Asks some of the sources at once for the empty piece behind the list. A node that has just joined does not know yet which are down.
+    async fn quickest_with(self: &Rc<Self>, id: &ListId, sources: &[NodeId]) -> Option<NodeId> {
+        /// Choice: the voters come first, and a majority of them has the list.
+        const ASKED_MAX: usize = 5;
+        if sources.len() < 2 {
+            return None;
+        }
+        let question = &[word(READ), word(id), word(BYTES_MAX)];
+        let ask = |source: NodeId| Box::pin(async move { self.call(source, question).await.map(|_| source) });
+        let (source, _) = select_ok(sources.iter().copied().take(ASKED_MAX).map(ask)).await.ok()?;
+        Some(source)
     }
 
     pub(super) async fn fetch(self: &Rc<Self>, id: &ListId, source: NodeId) -> Result<Vec<u8>, NoAnswer> {
