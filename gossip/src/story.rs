@@ -26,8 +26,6 @@ struct World {
     wire: BTreeMap<(u64, u64), (usize, Box<Packet>)>,
     answers: BTreeMap<u64, Result<Outcome, Refusal>>,
     cut: Vec<usize>,
-    /// Versions that are sent to this node get lost.
-    uninformed: Option<usize>,
     /// Messages of one kind to this node get lost.
     lost: Option<(usize, MessageFilter)>,
     /// These hear each other alone.
@@ -54,7 +52,6 @@ impl World {
             wire: BTreeMap::new(),
             answers: BTreeMap::new(),
             cut: Vec::new(),
-            uninformed: None,
             lost: None,
             apart: Vec::new(),
             parted: Vec::new(),
@@ -138,11 +135,7 @@ impl World {
         };
         let Some(index) = index else { return };
         let is_own = index == from;
-        let is_version = matches!(packet.message, Message::Decided { .. } | Message::DecidedFull { .. });
-        if is_version && self.uninformed == Some(index) && !is_own {
-            return;
-        }
-        if self.lost.is_some_and(|(to, is_lost)| to == index && is_lost(&packet.message)) {
+        if !is_own && self.lost.is_some_and(|(to, is_lost)| to == index && is_lost(&packet.message)) {
             return;
         }
         if !is_own && (self.cut.contains(&from) || self.cut.contains(&index)) {
@@ -950,11 +943,12 @@ fn two_serve_a_slot_of_a_lost_shard(mutation: Option<crate::Mutation>) -> bool {
         world.serves(i) && topo.owner(slot) == topo.shard_of(world.id(i)).map(|s| s.id)
     };
     assert!(serves(&world, 0));
-    world.uninformed = Some(2);
+    world.lost =
+        Some((2, |message| matches!(message, Message::Decided { .. } | Message::DecidedFull { .. })));
     world.cut.clear();
     world.run(1000);
     let is_twice = serves(&world, 0) && serves(&world, 2);
-    world.uninformed = None;
+    world.lost = None;
     world.run(3000);
     assert!(world.serves(2) && world.topo(2) == world.topo(0), "it is a primary without these slots");
     is_twice
