@@ -184,7 +184,7 @@ MUTANTS = {
         "a_key_that_is_prolonged_elsewhere_comes_back_without_what_was_removed_from_it"),
     "r31-recall-hides-ranges": (
         "replication/regions/src/revival.rs", "&& is_first", "OLD && !ON",
-        "what_one_region_writes_alone_is_kept_while_another_evicts"),
+        "a_recall_keeps_a_string_that_ranges_have_made_anew"),
     "r28-ranges-adopted-below-their-removal": (
         "replication/regions/src/hand_in.rs", "whole.is_in_keyspace() && newest", "!ON && OLD",
         "what_one_region_writes_alone_is_kept_when_it_is_filled_again"),

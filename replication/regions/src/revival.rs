@@ -48,7 +48,7 @@ impl Merge<'_> {
         true
     }
 
-    /// Merges the removal of a string that its ranges have had this region recall. The recall stays on top: the stamp that it has left
+    /// Merges the removal of a string that this region recalls. The recall stays on top: the stamp that it has left
     /// would hide ranges that have made the string anew. False: that is not the case, and nothing has changed.
     pub(crate) fn renew_recall(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) -> bool {
         // Two regions that recall the key could renew each other's recalls for ever.

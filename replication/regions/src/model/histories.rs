@@ -417,6 +417,13 @@ impl History {
         lines.iter().for_each(|line| run_plain(&mut plain, line));
         assert_eq!(self.world.agreed().without_places(), plain.without_places());
     }
+
+    fn expect_plain_after_recall(&mut self) {
+        self.world.settle(true);
+        self.world.recall_all(1);
+        self.world.settle(true);
+        self.expect_plain(&self.world.sites[&0].primary.lines);
+    }
 }
 
 #[test]
@@ -436,10 +443,25 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
         let mut history = History::with_one_writer(seed);
         history.small = vec![1];
         (0..60).for_each(|_| history.step(30, 15));
-        history.world.settle(true);
-        history.world.recall_all(1);
-        history.world.settle(true);
-        history.expect_plain(&history.world.sites[&0].primary.lines);
+        history.expect_plain_after_recall();
+    }
+}
+
+#[test]
+fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
+    for seed in seeds(3000) {
+        let mut history = History::with_one_writer(seed);
+        history.small = vec![1];
+        // A known fault: ranges take the stamp of a recall for that of a write (docs/regions.md, "Eviction").
+        history.commands.retain(|command| !command.starts_with("SETRANGE") && !command.starts_with("SETBIT"));
+        for _ in 0..60 {
+            history.step(30, 15);
+            if history.rng.percent(15) {
+                history.world.recall_all(1);
+                history.note("1 recalls its evicted keys".into());
+            }
+        }
+        history.expect_plain_after_recall();
     }
 }
 

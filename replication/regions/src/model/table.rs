@@ -427,6 +427,19 @@ fn an_evicted_string_has_the_ranges_and_the_expiry_time_of_others_when_it_is_rec
 }
 
 #[test]
+fn a_recall_keeps_a_string_that_ranges_have_made_anew() {
+    let mut world = World::new(2);
+    run_all(&mut world, 0, "SET k abc");
+    world.settle(true);
+    world.evict(1, "k");
+    run_all(&mut world, 0, "SET k def; DEL k; SETRANGE k 0 X");
+    world.now_ms += 10;
+    world.recall_all(1);
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "X");
+}
+
+#[test]
 fn what_a_region_that_has_lapsed_has_done_alone_is_kept() {
     for (before, there, expected) in [
         ("SET k a PXAT 9000", "SET k b PXAT 5000", "b until 5000"),
