@@ -594,6 +594,30 @@ fn nodes_that_do_not_share_the_directory_say_so() {
 }
 
 #[test]
+fn late_uploads_of_a_former_primary_do_not_make_a_node_a_copy() {
+    for (later_ms, is_copy) in [(0, false), (600_000, true)] {
+        let place = Place::new();
+        let mut node = Cluster::new().args(&place.args(&[])).start().remove(0);
+        let stamp = place.reaches(node.client(), &[]).parse::<u64>().unwrap() + later_ms;
+        node.server.kill();
+        let (log, mut offset) = (place.objects("/log/").remove(0), 0);
+        let mut upload = || {
+            offset += 1;
+            let name = format!("{stamp:012x}-{:016x}-{offset:016x}-{:016x}", 7, offset + 1);
+            std::fs::write(log.with_file_name(name), "").unwrap();
+        };
+        upload();
+        node.start_again();
+        eventually("it sees the other writer", || {
+            upload();
+            node.server.info("backup_state") == "foreign"
+        });
+        assert_eq!(node.server.dir.join("backup-copy").exists(), is_copy);
+        waits_for_state(&node.server, if is_copy { "foreign" } else { "ok" });
+    }
+}
+
+#[test]
 fn a_former_primary_that_follows_again_is_no_copy() {
     let place = Place::new();
     let (mut first, second) = (sending(&place, &[]), Server::shoal(&place.args(&[])));

@@ -243,6 +243,9 @@ impl<E: Env> Sender<'_, E> {
     async fn look_around(&self, target: &Target<E>, may_be_copy: bool, is_promoted: bool) -> Rival {
         let (shared, prefix) = (self.shared, target.home.to_string());
         let patience = shared.env.now().mono + if is_promoted { RIVAL_PATIENCE } else { Duration::ZERO };
+        // A cluster's former primary may still be sending what the store lacks, but none of that is later than its lease.
+        let lease_end = shared.feed.stamp() + 2 * SKEW_MS_MAX as u64;
+        let is_later = |name: &Name| matches!(name.kind, Kind::Log { .. }) && name.stamp > lease_end;
         let mut rival = Rival::None;
         loop {
             let names = self.insist("open", async || target.place.names(&prefix).await).await;
@@ -258,11 +261,12 @@ impl<E: Env> Sender<'_, E> {
                 shared.backup.report().phase = if is_promoted { Phase::Sending } else { Phase::Starting };
                 return rival;
             }
-            if shared.env.now().mono >= patience {
+            let is_serving = self.role.cluster.is_none() || names.iter().any(is_later);
+            if is_serving && shared.env.now().mono >= patience {
                 return Rival::Writing;
             }
             rival = Rival::Stopped;
-            self.show_foreign("The former primary still writes to the backup's place".into());
+            self.show_foreign("Another primary still writes to the backup's place".into());
         }
     }
 
