@@ -7,7 +7,7 @@ use crate::catalogue::{Catalogue, Replay, Span};
 use crate::moment::{self, Moment};
 use crate::name::{Home, Kind, Name};
 use crate::slots::SlotTable;
-use crate::{Error, Result, Stamp};
+use crate::{Error, Result, Stamp, retention};
 use proto::{ShardId, Slot, SlotRange};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,16 @@ impl Backup {
         if let Some(why) = self.damaged_tables.values().next() {
             return Err(why.clone());
         }
-        self.shards.values().try_for_each(Catalogue::check_all)
+        self.shards.values().filter(|shard| !self.is_being_deleted(shard)).try_for_each(Catalogue::check_all)
+    }
+
+    /// A shard that has left is deleted whole once another's horizon has passed it. Its bases go first, and its log may stay for long.
+    fn is_being_deleted(&self, shard: &Catalogue) -> bool {
+        let has_passed_it = |other| retention::horizon(other, 0) > Some(shard.newest_stamp());
+        let needs_it = |number: &u32| self.shards_at(*number, Stamp::MAX).any(|own| std::ptr::eq(own, shard));
+        shard.terms.iter().all(|term| term.bases.is_empty())
+            && self.shards.values().any(has_passed_it)
+            && !self.numbers().last().is_some_and(needs_it)
     }
 
     /// The oldest first. They do not overlap.

@@ -233,6 +233,16 @@ fn retention_keeps_two_bases_and_all_moments_from_the_horizon_on() {
     }
 }
 
+#[test]
+fn a_half_deleted_shard_that_has_left_is_no_damage() {
+    let rest = ["a 1 250 base 15", "b 2 10 term", "b 2 20 ready", "b 2 50 log 0 10"];
+    assert_eq!(alone_and(&rest).check_all(), Ok(()));
+    // Retention would not delete it: it is too young, or has slots.
+    for line in ["b 2 150 log 10 20", "a 1 250 slots 2 0-99=b 100-16383=a"] {
+        assert!(alone_and(&[&rest[..], &[line]].concat()).check_all().is_err(), "{line}");
+    }
+}
+
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
 #[test]
