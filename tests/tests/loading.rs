@@ -1,7 +1,7 @@
 //! A server that loads: it listens, says so, shows nobody half of its data, and may be ended.
 
 use tests::server::free_port;
-use tests::{Client, Server, Value, wait_for};
+use tests::{Client, Cluster, Server, Value, wait_for};
 
 const SNAPSHOT: &[&str] = &["--appendonly", "no", "--save", ""];
 const LOG: &[&str] = &["--appendonly", "yes", "--save", "", "--auto-aof-rewrite-percentage", "0"];
@@ -148,4 +148,25 @@ fn a_node_of_a_cluster_serves_no_slot_before_it_knows_which_are_its() {
         assert!(answer == "v" || answer == LOADING || answer.starts_with("CLUSTERDOWN"), "{answer}");
         (answer == "v").then_some(())
     });
+}
+
+#[test]
+fn a_router_does_not_ignore_a_watch_that_came_while_it_loaded() {
+    // The first has the key `b`, the second `a`.
+    let mut nodes = Cluster::new().shards(2).args(&["--cluster-node-timeout", "10000"]).start();
+    let mut client = nodes[0].client();
+    (0..KEYS).for_each(|i| drop(client.ok(&format!("SET {{b}}{i} {}", "v".repeat(100)))));
+    nodes[0].server.shut_down("SAVE");
+    let port = free_port();
+    let args = format!("--cluster-enabled yes --cluster-port {} --router-port {port}", nodes[0].bus_port);
+    nodes[0].server.restart_to_load(&[&Vec::from_iter(args.split(' '))[..], &SLOWLY].concat());
+    assert_eq!(nodes[0].server.info("loading"), "1");
+    let mut client = Client::connect(port).unwrap();
+    client.ok("WATCH a");
+    nodes[0].client().ok("CONFIG SET key-load-delay 0");
+    nodes[0].insist("SET b 1");
+    nodes[1].insist("SET a changed");
+    let mut set = |key| ["MULTI", &format!("SET {key} mine"), "EXEC"].map(|line| client.run(line));
+    assert_eq!(set("a"), ["OK", "QUEUED", "(nil)"]);
+    assert_eq!(set("b"), ["OK", "QUEUED", "OK"], "EXEC has ended the WATCH");
 }

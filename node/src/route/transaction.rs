@@ -11,6 +11,7 @@ use super::shares::{Queue, Share, Shares, Unshared, list_of};
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
+use engine::execute::transaction::unwatch;
 use engine::spec::flag;
 use engine::{Error, Spec};
 use proto::{ClusterView, Mono, NodeId};
@@ -64,6 +65,12 @@ impl<E: Env> Worker<E> {
         .under_way(multi.bytes);
         let watching = connection.routed().watching.take();
         self.await_answers(connection, false);
+        // F9: it has sent WATCH before this node could route, such as during loading. No owner has watched these keys.
+        if connection.session.borrow().watches.is_some() {
+            unwatch(&mut connection.session.borrow_mut(), &self.shared.engine);
+            watching.iter().for_each(|link| link.close(End::Unrun));
+            return self.answer_later(answer, connection.nil());
+        }
         if to.is_none() {
             let across = Across::new(multi.queue, false, watching, answer);
             return drop(tokio::task::spawn_local(self.clone().run_across(across)));
