@@ -252,6 +252,20 @@ fn a_query_without_scores_takes_one_round_and_pages_have_each_result_once() {
 }
 
 #[test]
+fn a_score_does_not_depend_on_which_shard_has_the_words_of_a_pattern() {
+    let (cluster, alone) = (patient_cluster(), Server::start(&[]));
+    create(&cluster);
+    alone.client().ok("FT.CREATE docs SCHEMA title TEXT");
+    let [of_cluster, of_one] = [cluster.client(), alone.client()].map(|mut client| {
+        assert_eq!(ask(&mut client, "HSET doc:{a} title bike_oak_elm_biking"), "1");
+        assert_eq!(ask(&mut client, "HSET doc:{b} title cafe"), "1");
+        ask(&mut client, "FT.SEARCH docs bike|caf* WITHSCORES NOCONTENT")
+    });
+    assert!(of_one.starts_with("2 doc:{a}"), "{of_one}");
+    assert_eq!(of_cluster, of_one);
+}
+
+#[test]
 fn there_may_be_more_definitions_than_settings() {
     let mut nodes = tests::Cluster::new().start();
     let mut client = nodes[0].client();

@@ -83,6 +83,15 @@ impl Round {
         patterns.push(if known.is_some() { Vec::new() } else { words.clone() });
     }
 
+    /// The words with this prefix that any node has counted for the query, in ascending order.
+    pub(crate) fn counted_words(&self, among: Among, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let lists =
+            self.of_all.counts.iter().flat_map(move |counts| counts.lists.range((among, prefix.to_vec())..));
+        lists.map_while(move |((own, word), _)| {
+            (*own == among && word.starts_with(prefix)).then_some(&word[..])
+        })
+    }
+
     /// Of all nodes. `None`: they are not known yet.
     pub(crate) fn documents(&self) -> Option<usize> {
         self.of_all.counts.as_ref().map(|counts| counts.documents)

@@ -3,6 +3,7 @@
 use crate::error::Result;
 use crate::index::Generation;
 use crate::index::postings::List;
+use crate::matching::figures::Among;
 use crate::matching::query_work::QueryWork;
 use crate::query::Pattern;
 use crate::work::SLICE_NS;
@@ -58,6 +59,17 @@ pub fn expand(
                 found.push(word);
             }
         }
+    }
+    // Words that only other nodes have find nothing here. But they give the query the same parts at all nodes, on which scores depend.
+    if let Some(round) = work.round() {
+        for word in round.counted_words(tags.map_or(Among::Words, Among::Tags), prefix) {
+            work.spend(cost_ns + word.len())?;
+            if is_word(word) && matches_within(pattern, word, work)? {
+                found.push(word.to_vec());
+            }
+        }
+        found.sort();
+        found.dedup();
     }
     found.truncate(most);
     work.round().iter().for_each(|round| round.limit_words(&mut found));
