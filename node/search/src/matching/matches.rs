@@ -371,8 +371,9 @@ impl Matches {
     pub(crate) fn words_at(&self, place: Option<usize>) -> Vec<Arc<[u8]>> {
         let mut words = Vec::new();
         self.plan.matcher.each_leaf(place, &mut |leaf: &Matcher| {
+            // The list of `ismissing` has neither a text nor a weight.
             if let MatcherKind::Word { text, .. } = &leaf.kind
-                && (place.is_some() || !text.is_empty())
+                && (!text.is_empty() || place.is_some() && leaf.weight > 0.0)
             {
                 words.push(text.clone());
             }

@@ -334,6 +334,8 @@ impl State {
                 Value::text(HASHES.iter().copied().chain(hashes).collect::<Vec<u8>>())
             }
             Kind::Sum => Value::Number(self.sum),
+            // A running mean does not stay infinite.
+            Kind::Average if self.mean.is_nan() && self.sum.is_infinite() => Value::Number(self.sum),
             Kind::Min | Kind::Max | Kind::Average => Value::Number(self.mean),
             Kind::Deviation if self.count < 2 => Value::Number(0.0),
             Kind::Deviation => Value::Number((self.squares / (self.count - 1) as f64).sqrt()),

@@ -485,7 +485,7 @@ fn slop_and_inorder_count_the_words_in_parentheses() {
 fn odd_numbers_and_empty_text_give_the_right_values() {
     let mut r = Runner::default();
     r.all(&[
-        "FT.CREATE i SCHEMA t TEXT INDEXEMPTY n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+        "FT.CREATE i SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
         "HSET a t '' n 4 v aaaa",
         "HSET b t x n -1",
     ]);
@@ -498,6 +498,8 @@ fn odd_numbers_and_empty_text_give_the_right_values() {
         ("FT.AGGREGATE i * APPLY '(2^64)%7' AS r", "2"),
         ("FT.AGGREGATE i * APPLY '(0-4)%2' AS r", "0"),
         ("FT.AGGREGATE i \"''\" APPLY matched_terms() AS r", ""),
+        ("FT.AGGREGATE i ismissing(@g) APPLY exists(matched_terms()) AS r", "0"),
+        ("FT.AGGREGATE i * APPLY exp(1000) AS r GROUPBY 0 REDUCE AVG 1 @r", "inf"),
         ("FT.AGGREGATE i * LOAD 1 @n APPLY abs(sqrt(@n)) AS r GROUPBY 0 REDUCE QUANTILE 2 @r 1", "2"),
     ] {
         let reply = r.run(&format!("{line} DIALECT 2"));
