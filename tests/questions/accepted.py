@@ -138,6 +138,12 @@ def _orders_groups_by_null(question: Question, difference: Difference) -> bool:
     return difference.kind == "value" and any(None in _values(question, name) for name in names)
 
 
+def _may_skip_infinite_score(question: Question) -> bool:
+    """The peer ranks a document without words first, which shifts the later pages."""
+    texts = zip(_values(question, "t1"), _values(question, "t2"), strict=True)
+    return question.has("TFIDF.DOCNORM") and _says(question, "LIMIT [1-9]") and not all(map(any, texts))
+
+
 def _peer_loses_distance(question: Question, difference: Difference) -> bool:
     """It drops the distance of some results of VECTOR_RANGE in an intersection, and sorts these last."""
     is_lost = "b'far'" in str(difference.ours) and "b'far'" not in str(difference.theirs)
@@ -158,6 +164,9 @@ ANY_TWO_SERVERS: dict[str, Test] = {
 }
 IN_CLUSTER: dict[str, Test] = {
     "a shard explains the same score by the words that it has": lambda _, d: d.kind == "explanation",
+    "a group of arrays with the same first value shows any of them": lambda q, d: (
+        d.kind == "value" and q.has("GROUPBY") and _computes_with_arrays(q, d) and "b'[" in f"{d.ours} {d.theirs}"
+    ),
     "arrays with the same first value are in any order": lambda q, d: d.kind == "order" and _computes_with_arrays(q, d),
 }
 ACCEPTED: dict[str, Test] = {
@@ -169,6 +178,7 @@ ACCEPTED: dict[str, Test] = {
     "rows can be sorted by what was computed behind LIMIT": lambda q, d: (
         (_peer_says("nor in schema")(q, d) and q.has("LIMIT")) or _says(q, r"LIMIT .*APPLY .* AS ([tgn][12]|at) .*SORTBY .*@\1")
     ),
+    "DIALECT 4 sorts by several fields": lambda q, d: _peer_says("Success (not")(q, d) and _says(q, r"SORTBY @\w+ (\w+ )?@"),
     "a distance can be returned under another name": lambda _, d: d.kind == "fields" and re.search("as_(far|__ve)", str(d.ours)),
     "options that change nothing are taken": _peer_says("non-hybrid query", "Invalid option", "not support phonetics"),
     "empty text finds nothing where it is not indexed": lambda q, d: (
@@ -214,7 +224,7 @@ ACCEPTED: dict[str, Test] = {
         lambda q: q.query.words and q.index.fields["t1"].has("NOINDEX") and q.index.fields["t2"].has("PHONETIC")
     ),
     "a word in another field excludes no document": lambda q, d: (
-        d.kind == "matches" and _names_one_text_field(q) and _says(q, r"-\(*[@$\w]") and _finds_more(d)
+        d.kind == "matches" and _names_one_text_field(q) and _says(q, r'-\(*[@$"\w]') and _finds_more(d)
     ),
     "an alternative with an excluded word matches in an intersection": lambda q, d: (
         d.kind == "matches" and {"and", "or"} <= q.query.traits and _says(q, r"\w ?-[a-z]") and _finds_more(d)
@@ -233,7 +243,9 @@ ACCEPTED: dict[str, Test] = {
     "all words of a pattern count for the score": _in_scores(lambda q: q.uses("pattern")),
     "a synonym scores as the word that it is": _in_scores(lambda q: q.index.synonyms),
     "NOFREQS and NOOFFSETS change no score": _in_scores(lambda q: q.index.has("NOFREQS") or q.index.has("NOOFFSETS")),
-    "a document without words has a finite score": lambda q, d: d.kind == "score" and re.search("inf|nan", str(d.theirs)),
+    "a document without words has a finite score": lambda q, d: (
+        d.kind == "score" and (re.search("inf|nan", str(d.theirs)) or _may_skip_infinite_score(q))
+    ),
     "$weight counts once, on any part and for any scorer": _in_scores(
         lambda q: q.uses("weight") and (q.has("BM25STD") or not q.query.traits <= {"word", "attributes", "weight", "field"})
     ),
@@ -254,7 +266,9 @@ ACCEPTED: dict[str, Test] = {
         lambda q: _names_one_text_field(q) and (q.uses("or") or q.has("EXPLAINSCORE") or "|" in q.query.text)
     ),
     "an empty text has no position": lambda q, d: d.kind in ("score", "explanation") and _has_empty_text(q, d),
-    "a tag that is named twice counts once": _in_scores(lambda q: len(set(q.query.tags)) < len(q.query.tags)),
+    "a tag that is named twice counts once": _in_scores(
+        lambda q: len(set(q.query.tags)) < len(q.query.tags) or _says(q, r"""\{[^}]*(""|'')[^}]*(""|'')""")
+    ),
     # Values.
     "AVG leaves out rows without a number": lambda q, _: q.has("AVG") and _has_gaps(q, "NUMERIC"),
     "COUNT_DISTINCT counts no null that a function has made": lambda q, d: (
@@ -270,7 +284,9 @@ ACCEPTED: dict[str, Test] = {
     ),
     "TOLIST joins lists, wherever they come from": lambda q, _: _says(q, "(split|matched_terms).*TOLIST"),
     "what is no number equals nothing": lambda q, d: (
-        _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()") or "-nan" in str(d.theirs)
+        _says(q, r"(log2?|sqrt|abs\(@[tg]|\^| / ).*( [<>!=]=? | % |SORTBY|GROUPBY|\(abs\()")
+        or "-nan" in str(d.theirs)
+        or (_says(q, r"GROUPBY.*(abs|ceil|floor|exp)\(@\w+\) [<>!=]=? ") and _has_gaps(q, "NUMERIC"))
     ),
     "what is no number has no date": lambda q, d: (
         _says(q, r"(year|day|hour|minute|month)\w*\(abs")
@@ -284,7 +300,7 @@ ACCEPTED: dict[str, Test] = {
     "a remainder does not overflow": lambda q, _: _says(q, r"( \^ |exp\().* % "),
     "QUANTILE leaves out what is no number": lambda q, _: _says(q, "GROUPBY.*APPLY.*QUANTILE") and _has_gaps(q, "NUMERIC"),
     "dates end before the year 1,000,000": lambda q, d: _says(q, "timefmt") and re.search(r"b'\d{6,}-", str(d.theirs)),
-    "MAX may be infinite": lambda q, d: q.has("MAX") and "b'inf'" in str(d.ours),
+    "MIN and MAX may be infinite": lambda q, d: q.has("MIN", "MAX") and "b'inf'" in str(d.ours),
     "null and 0 are two groups": lambda q, d: _says(q, r"GROUPBY @\w+ @") and re.search("b'0'.*None|None.*b'0'", str(d.ours)),
     "FORMAT EXPAND also expands samples, copies and lists of first values": lambda q, _: (
         q.has("EXPAND") and _says(q, r"RANDOM_SAMPLE|APPLY @\w+ AS|FIRST_VALUE.*GROUPBY.*TOLIST")
