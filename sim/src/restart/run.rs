@@ -37,6 +37,7 @@ const KEYS: u64 = 6;
 /// Longest time for a start, or for an end that was asked for.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+const LOG_DIRECTORY: &str = "appendonlydir";
 /// Where a base of the log stands while it is written.
 const TEMPORARY_BASE: &str = "appendonlydir/temp-rewriteaof.aof";
 
@@ -64,6 +65,8 @@ struct Stage {
     filled: Cell<usize>,
     /// Power was lost before they were synced. A sector within a value may read as zeros then, and the log has no checksums.
     may_have_zeros: Cell<bool>,
+    /// A power cut has left zeros somewhere in the log.
+    has_zeros: Cell<bool>,
     /// When the last of them was answered, in ms.
     filled_at_ms: Cell<u64>,
     is_over: Cell<bool>,
@@ -212,8 +215,7 @@ fn direct(sim: &mut Sim<'_>, env: &SimEnv, stage: &Stage, workload: Option<&Work
         sim.crash("node");
         workload.into_iter().for_each(Workload::pause);
         if order == Some(End::Power) {
-            env.mem_disk().crash(stage.trace.get());
-            env.flash_disk().crash(!stage.trace.get());
+            cut_power(env, stage);
         }
         for _ in 0..20 {
             if let Err(error) = sim.step() {
@@ -223,6 +225,22 @@ fn direct(sim: &mut Sim<'_>, env: &SimEnv, stage: &Stage, workload: Option<&Work
         env.take_exit();
         sim.bounce("node");
         stage.life.set(stage.life.get() + 1);
+    }
+}
+
+/// The disks lose some of what was not synced.
+fn cut_power(env: &SimEnv, stage: &Stage) {
+    let disk = env.mem_disk();
+    let logs =
+        disk.list(LOG_DIRECTORY).unwrap_or_default().into_iter().filter(|name| name.ends_with(".incr.aof"));
+    let read = |name: &str| disk.read(&format!("{LOG_DIRECTORY}/{name}")).unwrap_or_default();
+    let written = Vec::from_iter(logs.map(|name| (read(&name), name)));
+    disk.crash(stage.trace.get());
+    env.flash_disk().crash(!stage.trace.get());
+    for (before, name) in written {
+        if before.iter().zip(read(&name)).any(|(old, new)| *old != new) {
+            stage.has_zeros.set(true);
+        }
     }
 }
 
@@ -321,6 +339,9 @@ async fn check(workload: &Workload, may_lose: Loss, life_begun_ms: u64, stage: &
             workload.doubt_since(0);
             operator.create_indexes().await.unwrap_or_else(|why| stage.fail(why));
         }
+    }
+    if stage.has_zeros.get() {
+        operator.allow_dropped_commands();
     }
     operator.check(None).await;
 }

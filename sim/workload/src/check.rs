@@ -58,6 +58,12 @@ impl Operator<'_> {
         workload.resume();
     }
 
+    /// For a node whose append-only file is damaged within an argument. That command may fail at each start.
+    #[doc(hidden)]
+    pub fn allow_dropped_commands(&mut self) {
+        self.may_drop_commands = true;
+    }
+
     /// Waits until another region holds what this one does, at all its nodes. No client writes.
     pub async fn compare_with_region(&mut self, other: &mut Operator<'_>) -> Result<(), String> {
         eventually(async || {
@@ -134,7 +140,7 @@ impl Operator<'_> {
             ));
         }
         match field(&info, "unexpected_error_replies") {
-            Some("0") => Ok(()),
+            Some(count) if count == "0" || self.may_drop_commands => Ok(()),
             count => Err(format!("{node} has dropped commands of its primary: {count:?}")),
         }
     }

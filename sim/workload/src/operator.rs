@@ -47,12 +47,18 @@ pub struct Move {
 pub struct Operator<'a> {
     pub(crate) workload: &'a Workload,
     pub(crate) links: Links<'a>,
+    pub(crate) may_drop_commands: bool,
     rng: Rng,
 }
 
 impl<'a> Operator<'a> {
     pub fn new(workload: &'a Workload) -> Operator<'a> {
-        Operator { workload, links: Links::new(workload), rng: Rng::new(workload.setup.seed ^ 0x09E2) }
+        Operator {
+            workload,
+            links: Links::new(workload),
+            may_drop_commands: false,
+            rng: Rng::new(workload.setup.seed ^ 0x09E2),
+        }
     }
 
     /// Sends a line until it is answered without an error.

@@ -55,6 +55,12 @@ impl Judge<'_> {
             compare(quiet, &restore(&place, &all, quiet.at_ms as u64).await?)?;
             coverage.quiet_moments += 1;
         }
+        if !self.is_in_sync {
+            // A replica that lags may be promoted long after a round. Then the cluster itself has lost a part of that.
+            let end = restore(&place, &all, windows[windows.len() - 1].to).await?;
+            let is_whole = |round: &u64| balances(&end, *round).iter().sum::<i64>() == 0;
+            self.archive.notes.whole_rounds.borrow_mut().retain(is_whole);
+        }
         let mut earlier = BTreeSet::new();
         for at in self.moments(&all).into_iter().filter(is_restorable) {
             let keys = restore(&place, &all, at).await?;
@@ -117,15 +123,9 @@ impl Judge<'_> {
 
     /// Returns the number of rounds that have begun.
     fn check_transfers(&self, keys: &Keys, at: Stamp) -> Result<u64, String> {
-        let balance = |record: &Record| match record.value.as_ref() {
-            storage::ValueRef::Str(text) => engine::text::number::parse_i64(text),
-            _ => None,
-        };
         let mut count = 0;
         for round in self.archive.notes.whole_rounds.borrow().iter() {
-            let balances = Vec::from_iter(
-                (0..ACCOUNTS).filter_map(|number| balance(keys.get(account(*round, number).as_bytes())?)),
-            );
+            let balances = balances(keys, *round);
             if balances.iter().sum::<i64>() != 0 {
                 return Err(format!("the accounts of round {round} are {balances:?} at {at}"));
             }
@@ -133,6 +133,14 @@ impl Judge<'_> {
         }
         Ok(count)
     }
+}
+
+fn balances(keys: &Keys, round: u64) -> Vec<i64> {
+    let balance = |record: &Record| match record.value.as_ref() {
+        storage::ValueRef::Str(text) => engine::text::number::parse_i64(text),
+        _ => None,
+    };
+    (0..ACCOUNTS).filter_map(|number| balance(keys.get(account(round, number).as_bytes())?)).collect()
 }
 
 async fn restore(place: &Place<SimEnv>, backup: &Backup, at: Stamp) -> Result<Keys, String> {
@@ -176,8 +184,11 @@ fn compare(quiet: &Quiet, keys: &Keys) -> Result<(), String> {
 
 /// B8: what is younger than `backup-keep` can still be restored, and so can all from the last base but one on.
 fn check_retention(all: &Backup, kept: &Backup) -> Result<(), String> {
-    for (home, shard) in &all.shards {
-        let horizon = retention::horizon(shard, KEEP_S * 1000).unwrap_or(0);
+    let horizon_of = |shard| retention::horizon(shard, KEEP_S * 1000).unwrap_or(0);
+    let latest = all.shards.values().map(horizon_of).max().unwrap_or(0);
+    // A shard that has left the cluster is deleted whole, by the horizon of another.
+    for (home, shard) in all.shards.iter().filter(|(_, shard)| shard.newest_stamp() >= latest) {
+        let horizon = horizon_of(shard);
         let mut moments = shard
             .spans()
             .flat_map(|span| [span.from, span.to, horizon])
