@@ -420,3 +420,23 @@ fn texts(values: &[Value]) -> String {
         .map(|value| value.as_list().map_or_else(|| value.as_text().unwrap_or_default().into(), texts))
         .collect()
 }
+
+#[test]
+fn a_transaction_gets_its_values_while_a_reader_of_a_large_one_waits_for_its_slot() {
+    let node = tests::Cluster::new().args(&with(&["--cluster-node-timeout", "10000"])).start().remove(0);
+    let (mut reader, mut router) = (node.client(), node.client());
+    for line in ["SETRANGE {a}1 600000 x", "SETRANGE {a}2 600000 y", "DEBUG COLD *"] {
+        reader.ok(line);
+    }
+    for line in ["CLUSTER ROUTE default 2", "MULTI", "GETRANGE {a}2 -1 -1"] {
+        router.ok(line);
+    }
+    // The worker takes the hold while the reader's value is on its way. That value fills the room for reads.
+    reader.ok("PING");
+    node.server.freeze();
+    reader.send(&["GETRANGE", "{a}1", "-1", "-1"]).unwrap();
+    router.send(&["CLUSTER", "HOP", "HOLD"]).unwrap();
+    router.send(&["EXEC"]).unwrap();
+    node.server.signal(libc::SIGCONT);
+    assert_eq!([router.receive_text(), router.receive_text(), reader.receive_text()], ["HELD", "y", "x"]);
+}

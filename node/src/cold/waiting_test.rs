@@ -313,6 +313,20 @@ fn who_was_sent_back_three_times_runs_at_the_next_try() {
 }
 
 #[test]
+fn a_value_that_is_wanted_several_times_counts_once() {
+    let [once, thrice] = ["MGET a", "MGET a a a"].map(|line| {
+        let (server, mut other) = Server::with(&["SET a value"]);
+        let mut waiting = server.connect();
+        waiting.send(&[line]);
+        server.store.until_begun(1);
+        other.runs("PING", &["+PONG"]);
+        server.shared.cold.readers.held_bytes.load(Ordering::Relaxed)
+    });
+    assert!(once > 0);
+    assert_eq!(thrice, once);
+}
+
+#[test]
 fn who_leaves_while_its_value_is_read_leaves_nothing() {
     let (server, mut other) = Server::with(&["SET a 1"]);
     other.runs("CLIENT ID", &[":1"]);

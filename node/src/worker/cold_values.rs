@@ -12,10 +12,10 @@ use crate::client::inbox::WorkerMessage;
 use crate::cold::reads::{Arrived, HeldValues, bytes_of};
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
-use engine::ExecContext;
 use engine::keys::guests::Guests;
 use engine::keys::{cold_ahead, evict};
 use engine::spec::Handler;
+use engine::{ExecContext, Session};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -60,11 +60,12 @@ impl<E: Env> Worker<E> {
         context: &mut ExecContext,
         batch: &Batch<E>,
         group: &Group<E>,
-        db: u16,
+        session: &Session,
         is_first: bool,
     ) -> bool {
         let (connection, guests) = (&group.connection, &mut context.local.effects.guests);
         let mut wanted = guests.take_wanted();
+        remove_duplicates(&mut wanted);
         let trips = &mut *self.trips.borrow_mut();
         let before = trips.by_client.remove(&connection.id).unwrap_or_default();
         let given_up = if is_first { before.given_up + 1 } else { 1 };
@@ -82,7 +83,9 @@ impl<E: Env> Worker<E> {
         connection.set_phase(Phase::Parked);
         connection.is_postponed.set(true);
         connection.has_values.set(true);
-        if !readers.has_room(bytes_of(&wanted), context.settings.maxmemory) {
+        // The clients that fill the room may be waiting for these slots.
+        let holds_slots = session.multi.as_ref().is_some_and(|multi| multi.hold.is_some());
+        if !holds_slots && !readers.has_room(bytes_of(&wanted), context.settings.maxmemory) {
             // So that others are not kept from going on.
             readers.release(guests, before.values);
             trip.given_up -= 1;
@@ -90,11 +93,10 @@ impl<E: Env> Worker<E> {
             self.parked.borrow_mut().push(connection.clone());
             return true;
         }
-        look_ahead(context, batch, group, db, &mut wanted);
+        look_ahead(context, batch, group, session.db, &mut wanted);
+        remove_duplicates(&mut wanted);
         let guests = &mut context.local.effects.guests;
         trip.values.bytes = bytes_of(&wanted);
-        wanted.sort_by_key(|one| one.place());
-        wanted.dedup_by_key(|one| one.place());
         for one in wanted {
             let place = one.place();
             trip.values.places.push(place);
@@ -189,6 +191,11 @@ impl<E: Env> Worker<E> {
             self.inbox.post(WorkerMessage::ValuesUsed(connection.id, trip.number));
         }
     }
+}
+
+fn remove_duplicates(wanted: &mut Vec<Wanted>) {
+    wanted.sort_by_key(|one| one.place());
+    wanted.dedup_by_key(|one| one.place());
 }
 
 /// Adds the values that the commands behind the first of a group will lack.

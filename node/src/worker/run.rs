@@ -368,7 +368,7 @@ impl<E: Env> Worker<E> {
             if matches!(outcome, Outcome::Cold) {
                 close(&mut fast_path, &mut context);
                 let rest = Group { connection: connection.clone(), items: place..group.items.end };
-                if !self.fetch_values(&mut context, batch, &rest, session.db, result.ran == 1) {
+                if !self.fetch_values(&mut context, batch, &rest, session, result.ran == 1) {
                     outcome = self.run_reading(&mut context, session, inside, batch, &rest, batch_state, out);
                 }
             }
