@@ -61,6 +61,8 @@ pub struct Core {
     pub(crate) vitals: Vitals,
     pub(crate) next_vitals: Mono,
     pub(crate) vitals_until: Mono,
+    /// When replicas of this node last said that they are ill.
+    pub(crate) ill_replicas: BTreeMap<NodeId, Mono>,
     /// Since when this replica has had no copy with which it could take over, and whether its vitals say so.
     pub(crate) no_copy_since: Option<Mono>,
     pub(crate) reports_no_copy: bool,
@@ -119,6 +121,7 @@ impl Core {
             reports_no_copy: false,
             next_vitals: Mono(0),
             vitals_until: Mono(0),
+            ill_replicas: BTreeMap::new(),
             marks: Marks::default(),
             data_policy: DataPolicy::default(),
             record,
@@ -325,7 +328,9 @@ impl Core {
             HandOver { shard, tenure } => self.on_hand_over(now, from, shard, tenure, out),
             HandOverRefused { shard, reason } => self.on_hand_over_refused(shard, reason, out),
             StepAside { tenure } => self.on_step_aside(tenure, out),
-            Vitals { bits, numbers } => self.on_vitals(from, crate::care::Vitals(bits), numbers[0] == 1),
+            Vitals { bits, numbers } => {
+                self.on_vitals(now.mono, from, crate::care::Vitals(bits), numbers[0] == 1)
+            }
             StandIn { shard, tenure } if !self.record.topology.is_guest(from) => {
                 self.on_stand_in(now, shard, tenure, out)
             }

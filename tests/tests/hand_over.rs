@@ -144,6 +144,17 @@ fn a_primary_that_refuses_writes_for_its_memory_is_named() {
 }
 
 #[test]
+fn a_primary_that_shuts_down_passes_over_a_drained_replica() {
+    for drained in [1, 2] {
+        let mut nodes = tests::Cluster::new().replicas(2).args(&["--cluster-node-timeout", "10000"]).start();
+        nodes[0].client().ok(&format!("CLUSTER DRAIN NODE {}", nodes[drained].id));
+        nodes[0].server.shut_down("");
+        tests::eventually("the other one leads", || nodes[3 - drained].client().info("role") == "master");
+        assert!(!nodes[drained].server.log().contains("This node takes the place of primary"));
+    }
+}
+
+#[test]
 fn no_client_notices_that_a_node_is_drained() {
     let nodes = cluster();
     let counters = Counters::start(&nodes);

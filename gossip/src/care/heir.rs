@@ -1,9 +1,13 @@
 //! Who could take a primary's role by a planned hand-over.
 
+use super::Vitals;
 use crate::core::Core;
 use crate::topology::Shard;
-use proto::NodeId;
+use proto::{Mono, NodeId};
 use std::fmt;
+
+/// A replica repeats once a period that it is ill. Its primary believes that for so many periods.
+const BELIEVED_PERIODS: u32 = 3;
 
 /// Why a member cannot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,10 +58,35 @@ impl Core {
 
     /// `None`: this member may be given the role of one that lives (V6: only a healthy copy is).
     pub(crate) fn unfit(&self, shard: &Shard, node: NodeId) -> Option<Unfit> {
+        self.unable(shard, node).or(self.unwell(node).filter(|_| !self.mutated(crate::Mutation::V6)))
+    }
+
+    /// `None`: this member neither rests nor is ill, as far as the leader knows.
+    pub(crate) fn unwell(&self, node: NodeId) -> Option<Unfit> {
         let is_ill = !self.vitals_of(node).is_well();
-        let soft =
-            if self.record.topology.rests(node) { Some(Unfit::Rests) } else { is_ill.then_some(Unfit::Ill) };
-        self.unable(shard, node).or(soft.filter(|_| !self.mutated(crate::Mutation::V6)))
+        if self.record.topology.rests(node) { Some(Unfit::Rests) } else { is_ill.then_some(Unfit::Ill) }
+    }
+
+    pub(super) fn note_replica_vitals(&mut self, now: Mono, from: NodeId, vitals: Vitals) {
+        let Some(shard) = self.record.topology.shard_of(self.record.node) else { return };
+        self.ill_replicas.retain(|node, _| *node != from && shard.members.contains(node));
+        if !vitals.is_well() && shard.members.contains(&from) {
+            self.ill_replicas.insert(from, now);
+        }
+    }
+
+    /// V10: the replicas that rest or are ill, if this primary has a healthy one to hand over to.
+    #[doc(hidden)]
+    pub fn replicas_to_avoid(&self, now: Mono) -> Vec<NodeId> {
+        let me = self.record.node;
+        let Some(shard) = self.record.topology.shard_of(me) else { return Vec::new() };
+        let is_recent = |at: &Mono| now < *at + self.times.vitals_period * BELIEVED_PERIODS;
+        let is_unwell = |node: &NodeId| {
+            self.unwell(*node).is_some() || self.ill_replicas.get(node).is_some_and(is_recent)
+        };
+        let able = shard.members.iter().copied().filter(|m| *m != me && self.unable(shard, *m).is_none());
+        let (unwell, healthy): (Vec<NodeId>, Vec<NodeId>) = able.partition(is_unwell);
+        if healthy.is_empty() { Vec::new() } else { unwell }
     }
 
     /// The best of them, among those in `zone` if it is given.

@@ -109,6 +109,7 @@ impl Core {
     }
 
     /// Tells the leader how this node fares: when that changes, then for as long as it is ill and some times more, and now and then.
+    /// A replica that is ill also tells its primary, which chooses its successor when it shuts down.
     pub(crate) fn tick_vitals(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.judge_own_copy(now.mono);
         if now.mono < self.next_vitals {
@@ -117,14 +118,18 @@ impl Core {
         let Some(leader) = self.leader() else { return };
         let is_said = self.vitals.is_well() && !self.reports_no_copy && now.mono >= self.vitals_until;
         self.next_vitals = now.mono + self.times.vitals_period * if is_said { REPEATS } else { 1 };
-        if leader != self.record.node {
-            let mut numbers = [0; 8];
-            numbers[0] = self.reports_no_copy.into();
-            self.send(leader, Message::Vitals { bits: self.vitals.0, numbers }, out);
+        let me = self.record.node;
+        let primary = self.record.topology.shard_of(me).map(|shard| shard.primary.node);
+        let primary = primary.filter(|node| *node != leader && !self.vitals.is_well());
+        let mut numbers = [0; 8];
+        numbers[0] = self.reports_no_copy.into();
+        for node in std::iter::once(leader).chain(primary).filter(|node| *node != me) {
+            self.send(node, Message::Vitals { bits: self.vitals.0, numbers }, out);
         }
     }
 
-    pub(crate) fn on_vitals(&mut self, from: NodeId, vitals: Vitals, is_without_copy: bool) {
+    pub(crate) fn on_vitals(&mut self, now: Mono, from: NodeId, vitals: Vitals, is_without_copy: bool) {
+        self.note_replica_vitals(now, from, vitals);
         let Role::Leader(leader) = &mut self.role else { return };
         if is_without_copy {
             leader.care.without_copy.insert(from);

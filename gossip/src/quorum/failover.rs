@@ -16,7 +16,7 @@ use crate::topology::{InSync, Primary, Shard, Topology};
 use crate::wire::Message;
 use crate::wire::v3::Position;
 use proto::view::Health;
-use proto::{Epoch, Generation, Mono, NodeId, Now, ShardId};
+use proto::{Epoch, Generation, Mono, NodeId, Now, Offset, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -290,7 +290,19 @@ impl Core {
                 || topo.member(r.process.node).is_some_and(|m| !m.no_failover)
         };
         let is_legal = |r: &&Report| self.may_stand(shard, r);
-        let best = best_of(shard, reports.values().filter(is_candidate).filter(is_legal), preferred);
+        let legal = Vec::from_iter(reports.values().filter(is_candidate).filter(is_legal));
+        // V10. In a strict shard each of these has all acknowledged writes.
+        let is_rival = |r: &Report, other: &Report| {
+            let has_as_much = shard.strict || other.reach() >= r.reach();
+            let is_replica = other.process.node != shard.primary.node && !other.position.is_draining;
+            has_as_much && is_replica && self.unwell(other.process.node).is_none()
+        };
+        let is_passed_over = |r: &Report| {
+            self.unwell(r.process.node).is_some()
+                && preferred != Some(r.process.node)
+                && legal.iter().any(|other| is_rival(r, other))
+        };
+        let best = best_of(shard, legal.iter().copied().filter(|r| !is_passed_over(r)), preferred);
         if let Some(best) = best {
             return Some((best.process, None));
         }
@@ -352,6 +364,9 @@ impl Report {
     fn copy(&self) -> InSync {
         InSync { node: self.process.node, generation: self.position.generation }
     }
+    fn reach(&self) -> (Epoch, Offset) {
+        (self.position.epoch, self.position.offset)
+    }
     /// Whether nothing is missing that was recorded in that generation.
     fn continues(&self, generation: Generation) -> bool {
         self.position.continues <= generation && generation <= self.position.generation
@@ -388,7 +403,6 @@ fn best_of<'a>(
 mod tests {
     use super::*;
     use crate::topology::tests::{cluster, node, primary};
-    use proto::Offset;
 
     fn report(n: u8, boot: u64, epoch: u64, offset: u64) -> Report {
         let position = Position {

@@ -82,6 +82,39 @@ fn with_advise_it_is_only_said() {
 }
 
 #[test]
+fn v10_a_failover_prefers_a_healthy_replica_that_has_as_much() {
+    for (ill, lead, promoted) in [(1, 0, 2), (2, 0, 1), (1, 1, 1), (2, 1, 2)] {
+        let mut world = World::created(1, 2);
+        let position = world.nodes[ill].position;
+        world.step(ill, Event::Position(Position { offset: Offset(position.offset.0 + lead), ..position }));
+        world.ail(ill, Vitals::LOG_FAILS);
+        world.run(1000);
+        world.kill(0);
+        world.run(3000);
+        assert!(world.serves(promoted), "{ill} is ill, and {lead} bytes ahead");
+    }
+}
+
+#[test]
+fn v10_a_primary_knows_which_replicas_to_avoid() {
+    let mut world = World::created(1, 2);
+    // A primary that does not lead the voters hears of it too.
+    if world.leader() == 0 {
+        assert_eq!(world.ask(0, Command::Resign), Ok(Outcome::Done));
+        world.run(1000);
+    }
+    assert_ne!(world.leader(), 0);
+    let mut avoided_after = |node: usize, vitals: Vitals| {
+        world.ail(node, vitals);
+        world.run(2000);
+        world.core(0).replicas_to_avoid(world.now().mono)
+    };
+    assert_eq!(avoided_after(1, Vitals::DISK_FULL), [NodeId([2; 20])]);
+    assert_eq!(avoided_after(2, Vitals::DISK_FULL), [], "there is no better one");
+    assert_eq!(avoided_after(1, Vitals::default()), [NodeId([3; 20])]);
+}
+
+#[test]
 fn two_ill_one_act() {
     let mut world = cared_for(Heal::Yes);
     world.ail(0, Vitals::DISK_FULL);

@@ -15,11 +15,15 @@ use storage::Ownership;
 
 /// Clients wait for so long, at most, until who got slots knows it. Choice: news of a version take some milliseconds.
 const HEIR_PATIENCE: Duration = Duration::from_millis(20);
+/// Redis: a manual failover gives up after five seconds.
+const DRAIN_PATIENCE: Duration = Duration::from_secs(5);
+/// V10: after this time a primary that shuts down hands over to any replica. Choice: it leaves time for that.
+const HEALTHY_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A planned failover whose writes have stopped.
 struct Draining {
     to: Option<NodeId>,
-    deadline: Mono,
+    began: Mono,
     /// A replica has everything, and reads wait as well.
     is_matched: bool,
     /// No worker is any more in the middle of what waits now.
@@ -181,10 +185,13 @@ impl<E: Env> Roles<E> {
         }
         let candidate = match draining.to {
             Some(to) => matched.iter().find(|(node, _)| *node == to).copied(),
-            None => matched
-                .iter()
-                .find(|(node, _)| core.topology().member(*node).is_some_and(|m| !m.no_failover))
-                .copied(),
+            None => {
+                let is_choosy = now.mono < draining.began + HEALTHY_PATIENCE;
+                let avoided = if is_choosy { core.replicas_to_avoid(now.mono) } else { Vec::new() };
+                matched.retain(|(node, _)| !avoided.contains(node));
+                let may_lead = |node: NodeId| core.topology().member(node).is_some_and(|m| !m.no_failover);
+                matched.iter().find(|(node, _)| may_lead(*node)).copied()
+            }
         };
         if let Some((to, generation)) = candidate.filter(|_| draining.is_quiet) {
             if !std::mem::replace(&mut draining.is_matched, true) {
@@ -198,7 +205,7 @@ impl<E: Env> Roles<E> {
             }
             return vec![Event::Drained { to, generation: proto::Generation(generation) }];
         }
-        if now.mono >= draining.deadline {
+        if now.mono >= draining.began + DRAIN_PATIENCE {
             self.draining = None;
             self.shared.state.is_paused.store(false, Ordering::Relaxed);
             self.shared.state.role_changes_until.store(0, Ordering::Relaxed);
@@ -209,10 +216,8 @@ impl<E: Env> Roles<E> {
 
     /// Stops writes until a replica has everything.
     pub fn drain(&mut self, to: Option<NodeId>, now: Mono) {
-        // Redis: a manual failover gives up after five seconds.
-        const PATIENCE: Duration = Duration::from_secs(5);
         self.shared.state.is_paused.store(true, Ordering::SeqCst);
-        self.draining = Some(Draining { to, deadline: now + PATIENCE, is_matched: false, is_quiet: false });
+        self.draining = Some(Draining { to, began: now, is_matched: false, is_quiet: false });
         self.become_quiet();
     }
 
