@@ -618,6 +618,24 @@ fn late_uploads_of_a_former_primary_do_not_make_a_node_a_copy() {
 }
 
 #[test]
+fn a_hand_over_that_fails_does_not_make_the_backup_incomplete() {
+    let place = Place::new();
+    // Nothing enters the stream by itself.
+    let more = "--durability in-sync --shutdown-timeout 2 --cluster-node-timeout 60000 --backup-interval-ms 60000 \
+                --repl-ping-replica-period 3600";
+    let more = Vec::from_iter(more.split(' '));
+    let mut nodes = Cluster::new().replicas(1).witnesses(1).args(&place.args(&more)).start();
+    nodes[..2].iter().for_each(|node| waits_for_state(&node.server, "ok"));
+    let mut client = nodes[0].client();
+    assert_eq!(["SET k v", "WAIT 1 0"].map(|line| client.run(line)), ["OK", "1"]);
+    nodes[1..].iter().for_each(|node| node.server.freeze());
+    nodes[0].server.shut_down("");
+    let log = nodes[0].server.log();
+    assert!(log.contains("No replica has taken over") && !log.contains("The backup lacks"), "{log}");
+    assert_eq!(place.json("fetch", &[&place.path("saved"), "--at", "end"])["keys"], 1);
+}
+
+#[test]
 fn a_former_primary_that_follows_again_is_no_copy() {
     let place = Place::new();
     let (mut first, second) = (sending(&place, &[]), Server::shoal(&place.args(&[])));

@@ -144,9 +144,10 @@ impl<E: Env> Persist<E> {
         if asked.how.is_safe && !is_replaced && self.is_needed(asked.how.is_forced) {
             return End::Failed;
         }
-        // Its successor would send them, but may be ending too.
+        let (changes, mut is_uploaded) = (shared.dirty(), false);
+        // Its successor would send the last writes, but may be ending too.
         if is_replaced && self.shared.backup.report().state() == "ok" {
-            self.has_backup_all(asked, BACKUP_BEFORE_HAND_OVER).await;
+            is_uploaded = self.has_backup_all(asked, BACKUP_BEFORE_HAND_OVER).await;
             self.shared.backup.last_stamp.store(0, Ordering::Relaxed);
         }
         if may_hand_over && !self.hand_over(asked).await {
@@ -154,11 +155,10 @@ impl<E: Env> Persist<E> {
         }
         self.wait_for_commits(asked).await;
         self.wait_for_messages(asked).await;
-        let timeout = Duration::from_secs(self.shared.settings().shutdown_timeout_s);
-        if !asked.how.is_now && !self.has_backup_all(asked, timeout).await {
-            tracing::warn!(
-                "The backup lacks the last writes: its store has not taken them within shutdown-timeout."
-            );
+        // A hand-over that fails leaves requests in the stream that no replica confirms. The backup need not wait for these.
+        let has_more = !is_uploaded || shared.dirty() != changes;
+        if !asked.how.is_now && has_more {
+            self.wait_for_backup(asked).await;
         }
         self.resign(asked).await;
         self.wait_for_cluster_file(asked).await;
@@ -378,6 +378,22 @@ impl<E: Env> Persist<E> {
             }
             self.hear(asked, LOOK).await;
         }
+    }
+
+    async fn wait_for_backup(&mut self, asked: &mut Asked<E::Socket>) {
+        let timeout = Duration::from_secs(self.shared.settings().shutdown_timeout_s);
+        if self.has_backup_all(asked, timeout).await {
+            return;
+        }
+        let shared = &self.shared;
+        let is_confirmed =
+            !shared.state.is_gated.load(Ordering::SeqCst) || shared.released().end >= shared.feed.end().0;
+        let cause = if is_confirmed {
+            "its store has not taken them"
+        } else {
+            "a replica or the append-only file has not confirmed them"
+        };
+        tracing::warn!("The backup lacks the last writes: {cause} within shutdown-timeout.");
     }
 
     /// A primary has its backup send the last writes, and waits for that.
