@@ -144,6 +144,21 @@ fn a_primary_that_refuses_writes_for_its_memory_is_named() {
 }
 
 #[test]
+fn refused_writes_and_a_replica_with_another_durability_are_named() {
+    let mut nodes = cluster();
+    let has = |node: &Node, code: &str| explained(node, "").iter().any(|(own, _)| own == code);
+    assert!(!has(&nodes[2], "refuses-writes") && !has(&nodes[2], "durability-differs"));
+    nodes[0].client().ok("CONFIG SET min-replicas-to-write 3");
+    tests::eventually("the primary is named", || has(&nodes[2], "refuses-writes"));
+    nodes[1].server.kill();
+    let args = format!("--cluster-enabled yes --cluster-port {} --durability in-sync", nodes[1].bus_port);
+    nodes[1].server.restart(&Vec::from_iter(args.split(' ')));
+    for node in &nodes {
+        tests::eventually("the replica is named", || has(node, "durability-differs"));
+    }
+}
+
+#[test]
 fn a_primary_that_shuts_down_passes_over_a_drained_replica() {
     for drained in [1, 2] {
         let mut nodes = tests::Cluster::new().replicas(2).args(&["--cluster-node-timeout", "10000"]).start();

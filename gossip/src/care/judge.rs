@@ -171,7 +171,7 @@ impl Core {
         let mut due = None;
         for (node, ills) in ill {
             let seen = format!("{} is ill: {}", topo.place_of(node), ills.describe());
-            let (verdict, may_act) = self.verdict(now, topo, node);
+            let (verdict, may_act) = self.verdict(now, topo, node, due.is_none());
             self.tell_once(node, format!("{seen}. {verdict}"), out);
             due = due.or(may_act.then_some((node, ills)));
         }
@@ -192,8 +192,8 @@ impl Core {
         true
     }
 
-    /// What is to be done about a node that is ill, in words, and whether it may be done now.
-    fn verdict(&self, now: Now, topo: &Topology, node: NodeId) -> (String, bool) {
+    /// What is to be done about a node that is ill, in words, and whether it may be done now. `is_first`: no other node is due.
+    fn verdict(&self, now: Now, topo: &Topology, node: NodeId, is_first: bool) -> (String, bool) {
         let served = topo.shards.iter().find(|s| s.primary.node == node && topo.has_slots(s.id));
         let Role::Leader(leader) = &self.role else { return Default::default() };
         if self.is_braked() {
@@ -202,22 +202,15 @@ impl Core {
                 false,
             );
         }
-        let heir = match served {
-            None => None,
-            Some(shard) => match self.heir(shard, None) {
-                Some(heir) => Some(heir),
-                None => return ("It keeps its role, since no other copy is healthy (V6)".into(), false),
-            },
-        };
-        let act = match heir {
-            Some(heir) => format!("{} takes its role, and it rests", topo.place_of(heir)),
-            None => "It rests".to_string(),
-        };
+        if served.is_some_and(|shard| self.heir(shard, None).is_none()) {
+            return ("It keeps its role, since no other copy is healthy (V6)".into(), false);
+        }
+        // The best replica changes with each write, so its name would repeat the line.
+        let act = if served.is_some() { "A replica takes its role, and it rests" } else { "It rests" };
+        let is_due = is_first && (now.mono >= leader.care.next_act || self.mutated(Mutation::V5));
         match self.config.heal {
-            Heal::Yes => (
-                format!("{act} until it has been well for a while (V3)"),
-                now.mono >= leader.care.next_act || self.mutated(Mutation::V5),
-            ),
+            Heal::Yes if is_due => (format!("{act} until it has been well for a while (V3)"), true),
+            Heal::Yes => ("Healing waits, since the cluster pauses after each change (V5)".into(), false),
             Heal::Advise => (format!("With heal yes this would follow: {act} (V3)"), false),
             Heal::No => ("Nothing is done, since heal is no".into(), false),
         }

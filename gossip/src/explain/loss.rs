@@ -55,7 +55,7 @@ impl Report<'_> {
         let left = self.topo.voters.iter().filter(|v| is_left(&v.node)).count();
         if left < needed {
             let text = format!(
-                "{left} of {count} voters would be left, and {needed} are needed: no node could take the place of a primary"
+                "{left} of {count} voters would be left, and a majority is {needed}: no node could take the place of a primary"
             );
             self.add(Severity::Error, "no-majority", whose, text);
         }

@@ -15,7 +15,7 @@ pub use unserved::unserved;
 use crate::care::Drained;
 use crate::core::Core;
 use crate::topology::Topology;
-use proto::{Mono, NodeId, Now, ShardId};
+use proto::{Mono, NodeId, Now, ShardId, Slot};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// What is asked.
@@ -121,8 +121,7 @@ impl Report<'_> {
                 self.shards();
                 self.drains();
                 if self.found.is_empty() {
-                    let text = "Nothing is wrong: all slots are served, and the cluster can replace any primary that fails";
-                    self.add(Severity::Ok, WELL, "cluster", text);
+                    self.without_findings();
                 }
             }
             Question::Shard(id) => {
@@ -138,6 +137,21 @@ impl Report<'_> {
                 self.loss(&format!("zone {zone}"), &there);
             }
         }
+    }
+
+    fn without_findings(&mut self) {
+        if self.topo.members.len() > 1 {
+            let text =
+                "Nothing is wrong: all slots are served, and the cluster can replace any primary that fails";
+            self.add(Severity::Ok, WELL, "cluster", text);
+            return;
+        }
+        let text = format!(
+            "This is the only node of its cluster, so nothing replaces it if it fails. It serves {} of {} slots",
+            self.topo.slots_assigned(),
+            Slot::COUNT
+        );
+        self.add(Severity::Notice, "one-node", "cluster", text);
     }
 
     fn add(
@@ -195,7 +209,11 @@ impl Report<'_> {
             }
         }
         for (node, text) in self.core.told_of_ills() {
-            self.add(Severity::Warning, "ill", &self.topo.place_of(node), text);
+            let led = self.topo.shard_of(node).filter(|shard| shard.primary.node == node);
+            let heir = led.and_then(|shard| self.core.heir(shard, None));
+            let remedy = heir.map(|heir| format!("shoal-cli cluster failover {}", self.topo.place_of(heir)));
+            self.add(Severity::Warning, "ill", &self.topo.place_of(node), text).remedy =
+                remedy.unwrap_or_default();
         }
         if self.core.is_leader() && self.core.is_braked() {
             let text =

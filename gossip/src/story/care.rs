@@ -82,6 +82,14 @@ fn with_advise_it_is_only_said() {
 }
 
 #[test]
+fn an_ill_primary_is_explained_with_the_failover_that_helps() {
+    let mut world = cared_for(Heal::Advise);
+    world.ail(1, Vitals::LOG_FAILS);
+    world.run(1000);
+    assert_eq!(world.explain(0, Question::All)[0].remedy, "shoal-cli cluster failover 10.0.0.5:6379");
+}
+
+#[test]
 fn v10_a_failover_prefers_a_healthy_replica_that_has_as_much() {
     for (ill, lead, promoted) in [(1, 0, 2), (2, 0, 1), (1, 1, 1), (2, 1, 2)] {
         let mut world = World::created(1, 2);
@@ -115,12 +123,22 @@ fn v10_a_primary_knows_which_replicas_to_avoid() {
 }
 
 #[test]
+fn a_node_alone_does_not_promise_a_failover() {
+    let mut world = World::new(1);
+    world.add_slots(0, 0, 99);
+    let findings = world.explain(0, Question::All);
+    assert_eq!(Vec::from_iter(findings.iter().map(|f| &f.code)), ["one-node"]);
+    assert!(findings[0].text.ends_with("It serves 100 of 16384 slots"), "{findings:?}");
+}
+
+#[test]
 fn two_ill_one_act() {
     let mut world = cared_for(Heal::Yes);
     world.ail(0, Vitals::DISK_FULL);
     world.ail(1, Vitals::DISK_FULL);
     world.run(1800);
     assert!(world.rests(0) != world.rests(1), "V5");
+    assert!(world.tells.iter().any(|line| line.contains("Healing waits")), "{:?}", world.tells);
     world.run(6000);
     assert!(world.rests(0) && world.rests(1), "{:?}", world.tells);
 }

@@ -4,10 +4,14 @@ use crate::env::Env;
 use crate::memory::usage;
 use crate::regions::status;
 use crate::shared::Shared;
+use engine::execute::sharing::Sharing;
 use engine::settings::EvictionPolicy;
 use proto::resp::{Fields, Reply};
 
 pub(super) const IS_FULL: &str = "maxmemory is reached, and no key may be evicted";
+pub(super) const IS_DOWN: &str = "the cluster is down";
+pub(super) const LACKS_LEASE: &str = "the primary has no lease from the voters";
+pub(super) const IS_BEHIND: &str = "the region is behind, or is a copy";
 
 pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
     let status = shared.status(shared.env.now().mono);
@@ -17,6 +21,7 @@ pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
         f.field("has_history").bool(has_history);
         f.text_or_null("refuses", refusal.map(|(what, _)| what));
         f.text_or_null("refuses_because", refusal.map(|(_, why)| why));
+        f.text("durability", shared.config().get("durability"));
         f.field("is_link_up").bool(status.is_replica && status.is_link_up);
         f.int_or_null("disk_free_bytes", space.map(|(free, _)| free as i64));
         f.int_or_null("disk_bytes", space.map(|(_, size)| size as i64));
@@ -40,16 +45,19 @@ pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'sta
             ("all", "restore-from has not filled them yet")
         }
         () if status.is_busy => ("all", "a script runs for too long"),
-        () if is_down && !settings.engine.cluster_allow_reads_when_down => ("all", "the cluster is down"),
-        () if lacks_lease => ("all", "the primary has no lease from the voters"),
-        () if is_down => ("writes", "the cluster is down"),
+        () if is_down && !settings.engine.cluster_allow_reads_when_down => ("all", IS_DOWN),
+        () if lacks_lease => ("all", LACKS_LEASE),
+        () if is_down => ("writes", IS_DOWN),
+        () if status.sharing == Sharing::Unconfirmed => {
+            ("all", "the latest users and functions may be missing")
+        }
         () if status.is_replica => return None,
         () if status.is_log_failing => ("writes", "the AOF cannot be written"),
         () if status.is_save_failing => ("writes", "the RDB file cannot be saved"),
         () if status.is_short_of_copies || settings.engine.min_replicas_to_write > status.good_replicas => {
             ("writes", "too few replicas are in sync")
         }
-        () if is_behind => ("writes", "the region is behind, or is a copy"),
+        () if is_behind => ("writes", IS_BEHIND),
         () if is_full(shared) => ("writes", IS_FULL),
         () => return None,
     })

@@ -1,4 +1,5 @@
-//! One question for the other primaries, each of which may fail by itself. CLUSTER EXPLAIN asks so for what the cluster bus does not carry.
+//! One question for the other primaries or replicas, each of which may fail by itself. CLUSTER EXPLAIN asks so for
+//! what the cluster bus does not carry.
 
 use super::scatter::{Failure, ask_nodes, on_behalf_of};
 use crate::env::Env;
@@ -16,10 +17,21 @@ pub(crate) async fn ask_other_primaries<E: Env>(
     words: &[&[u8]],
     patience: Duration,
 ) -> Vec<(String, Result<Value, String>)> {
+    ask_others(shared, NodeView::serves_slots, user, words, patience).await
+}
+
+/// As [`ask_other_primaries`], for the chosen nodes.
+pub(crate) async fn ask_others<E: Env>(
+    shared: &Arc<Shared<E>>,
+    is_chosen: impl Fn(&NodeView) -> bool,
+    user: &[u8],
+    words: &[&[u8]],
+    patience: Duration,
+) -> Vec<(String, Result<Value, String>)> {
     let Some(view) = shared.view.load_full() else { return Vec::new() };
     let commands = on_behalf_of(user, words);
     let is_asked =
-        |node: &&NodeView| node.id != view.myself && node.serves_slots() && node.health != Health::Failed;
+        |node: &&NodeView| node.id != view.myself && is_chosen(node) && node.health != Health::Failed;
     let asked = view.nodes.iter().filter(is_asked).map(|node| {
         let answer = ask(shared.clone(), view.clone(), node.id, commands.clone(), patience);
         (node.client_address(), tokio::task::spawn_local(answer))

@@ -31,7 +31,7 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let mut others = Vec::new();
         if question == Question::All {
             others = crate::regions::findings::of_all_primaries(&shared, &user).await;
-            others.extend(super::findings::of_primaries(&shared, &user).await);
+            others.extend(super::findings::of_nodes(&shared, &user).await);
             others.extend(slots_together(&shared));
         }
         ask(&shared, question, others, pending_reply);

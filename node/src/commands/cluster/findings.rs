@@ -1,12 +1,13 @@
-//! What CLUSTER EXPLAIN finds by asking the primaries for their state: full memory, the age of the backup, and change feeds that lag or
-//! lose entries. Other findings name a primary that does not answer.
+//! What CLUSTER EXPLAIN finds by asking the nodes for their state: commands that are refused, the age of the backup, change feeds that lag
+//! or lose entries, and settings that differ. Other findings name a node that does not answer.
 
-use crate::commands::observe_state::{self, IS_FULL};
+use crate::commands::observe_state::{self, IS_BEHIND, IS_DOWN, IS_FULL, LACKS_LEASE};
 use crate::env::Env;
-use crate::peer::primaries::{ask_other_primaries, field};
+use crate::peer::primaries::{ask_other_primaries, ask_others, field};
 use crate::shared::Shared;
 use gossip::explain::{Finding, Severity};
 use proto::resp::{Reply, Value, decode};
+use proto::view::{NodeView, Role};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,16 +17,10 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// The history from a moment in the far future on is empty. Its state is the present one.
 const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
 
-pub(super) async fn of_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
+pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
     let Some(view) = shared.view.load_full() else { return Vec::new() };
     let (mut states, mut findings) = (Vec::new(), Vec::new());
-    if view.me().serves_slots() {
-        let mut own = Reply::new(true);
-        observe_state::write(shared, &mut own);
-        states.extend(
-            decode(own.as_bytes()).ok().flatten().map(|(state, _)| (view.me().client_address(), state)),
-        );
-    }
+    states.extend(own_state(shared, view.me()).filter(|_| view.me().serves_slots()));
     for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
         match answer {
             Ok(all) => states.extend(field(&all, "state").map(|state| (address, state.clone()))),
@@ -36,18 +31,53 @@ pub(super) async fn of_primaries<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -
             Err(_) => {}
         }
     }
-    for (address, _) in states.iter().filter(|(_, state)| text(state, "refuses_because") == IS_FULL) {
-        let text =
-            format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys.");
-        findings.push(finding(Severity::Warning, "full", address, text));
-    }
+    findings.extend(states.iter().filter_map(|(address, state)| refusal(address, state)));
     findings.extend(backup(&states, view.nodes.iter().filter(|node| node.serves_slots()).count()));
     for (address, state) in &states {
         let feeds = field(state, "feeds").and_then(Value::as_list).unwrap_or_default();
         findings.extend(feeds.iter().flat_map(|feed| of_feed(address, feed)));
     }
     findings.extend(different_feeds(&states));
+    let is_replica = |node: &NodeView| node.role != Role::Primary;
+    states.extend(own_state(shared, view.me()).filter(|_| is_replica(view.me())));
+    for (address, answer) in ask_others(shared, is_replica, user, STATE, PATIENCE).await {
+        states.extend(answer.ok().and_then(|all| Some((address, field(&all, "state")?.clone()))));
+    }
+    findings.extend(different_durability(&states));
     findings
+}
+
+fn own_state<E: Env>(shared: &Shared<E>, me: &NodeView) -> Option<(String, Value)> {
+    let mut own = Reply::new(true);
+    observe_state::write(shared, &mut own);
+    decode(own.as_bytes()).ok().flatten().map(|(state, _)| (me.client_address(), state))
+}
+
+fn refusal(address: &str, state: &Value) -> Option<Finding> {
+    let (severity, code, text) = match (text(state, "refuses"), text(state, "refuses_because")) {
+        // The findings of the voters and of the regions say more about these.
+        ("", _) | (_, IS_DOWN | LACKS_LEASE | IS_BEHIND) => return None,
+        (_, IS_FULL) => (
+            Severity::Warning,
+            "full",
+            format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys."),
+        ),
+        ("writes", why) => (Severity::Warning, "refuses-writes", format!("{address} refuses writes: {why}.")),
+        (_, why) => (Severity::Error, "refuses-all", format!("{address} serves no keys: {why}.")),
+    };
+    Some(finding(severity, code, address, text))
+}
+
+/// Earlier releases do not tell theirs.
+fn different_durability(states: &[(String, Value)]) -> Option<Finding> {
+    let all = states.iter().map(|(address, state)| (address, text(state, "durability")));
+    let mut known = all.filter(|(_, value)| !value.is_empty());
+    let (first, own) = known.next()?;
+    let (other, value) = known.find(|(_, value)| *value != own)?;
+    let text = format!(
+        "{first} has durability {own}, and {other} has {value}. The value of a key's primary applies, so set the same at all nodes."
+    );
+    Some(finding(Severity::Warning, "durability-differs", "cluster", text))
 }
 
 /// Feeds that stand only in files need not be the same at all nodes.
