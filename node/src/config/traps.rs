@@ -1,4 +1,4 @@
-//! Configurations that protect less than they seem to. Each is allowed, as in Redis, and said in the log at start;
+//! Configurations that protect less than they seem to. Each is allowed, and said in the log at start;
 //! `docs/security.md` lists them.
 
 use crate::config::Config;
@@ -36,6 +36,11 @@ pub fn warnings(config: &Config, default_user: &User) -> Vec<&'static str> {
     if !is("durability", "async") && !is("cluster-enabled", "yes") {
         found.push(
             "durability needs cluster-enabled yes: this server acknowledges writes before a replica has them. Use WAIT, or a cluster of one shard",
+        );
+    }
+    if !is("replicaof", "") && is("cluster-enabled", "yes") {
+        found.push(
+            "replicaof has no effect with cluster-enabled yes. Remove it, and use shoal-cli cluster add-node --replica or CLUSTER REPLICATE",
         );
     }
     found.extend(plain_beside_tls(config));
@@ -123,6 +128,8 @@ mod tests {
         assert_eq!(count(&[("cluster-enabled", "yes"), ("bind", "127.0.0.1 -::1")], &[]), 0);
         let in_sync = [("durability", "in-sync"), ("cluster-enabled", "yes"), ("bind", "::1")];
         assert_eq!([count(&in_sync[..1], &[]), count(&in_sync, &[])], [1, 0]);
+        let replica = [("replicaof", "a 2"), in_sync[1], in_sync[2]];
+        assert_eq!([count(&replica[..1], &[]), count(&replica, &[])], [0, 1]);
         assert_eq!(count(&[("requirepass", "x")], &[b"resetpass", b">x"]), 0);
         assert_eq!(count(&[("aclfile", "f")], &[b"off"]), 0);
         assert_eq!(count(&[("aclfile", "f")], &[]), 1);
