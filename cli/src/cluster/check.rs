@@ -59,7 +59,8 @@ pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
         return Ok(());
     }
     found.problems.iter().for_each(|p| out.say(format!("[WARNING] {p}")));
-    Err(AdminError::Refused(format!("{} problems found", found.problems.len())))
+    let noun = if found.problems.len() == 1 { "problem" } else { "problems" };
+    Err(AdminError::Refused(format!("{} {noun} found", found.problems.len())))
 }
 
 /// What is wrong with a cluster, one sentence each.

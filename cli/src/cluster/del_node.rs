@@ -58,7 +58,9 @@ pub fn run(address: &Address, id: &str, login: &Login, out: &Output) -> Result<(
             gone.address
         )),
         Ok(false) => out.done(format!("{} has left and was reset.", gone.address)),
-        Err(error) => out.done(format!("{} has left; it could not be reset: {error}", gone.address)),
+        Err(error) => {
+            out.done(format!("{} has left; it could not be reset: {}", gone.address, error.reason()))
+        }
     }
     Ok(())
 }
