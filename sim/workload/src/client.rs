@@ -324,7 +324,13 @@ fn is_possible(step: &Step, own: &State, shown: &State, slack_ms: i64) -> bool {
 /// Whether a script was refused a write for the state of the server. As in Redis, it goes on with its other commands.
 fn lacks_room(reply: &Value) -> bool {
     let mut errors = reply.as_list().unwrap_or_default().iter().filter_map(error_of);
-    errors.any(|error| ["OOM", "MISCONF", "NOREPLICAS"].contains(&code_of(error)))
+    errors
+        .any(|error| ["OOM", "MISCONF", "NOREPLICAS"].contains(&code_of(error)) || is_sketch_too_large(error))
+}
+
+/// A script that has written gets no OOM. But no sketch may be larger than `maxmemory`, which the round of eviction sets to one byte.
+fn is_sketch_too_large(error: &str) -> bool {
+    error.contains("Insufficient memory to create") || error.contains("T-Digest: allocation failed")
 }
 
 /// Whether the node has ended a script that held up a slot move or a failover. `docs/errors.md` allows that after 200 ms, which a
