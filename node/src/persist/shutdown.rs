@@ -156,8 +156,8 @@ impl<E: Env> Persist<E> {
         self.wait_for_commits(asked).await;
         self.wait_for_messages(asked).await;
         // A hand-over that fails leaves requests in the stream that no replica confirms. The backup need not wait for these.
-        let has_more = !is_uploaded || shared.dirty() != changes;
-        if !asked.how.is_now && has_more {
+        let lacks_only_requests = is_uploaded && shared.dirty() == changes && !self.is_stream_confirmed();
+        if !asked.how.is_now && !lacks_only_requests {
             self.wait_for_backup(asked).await;
         }
         self.resign(asked).await;
@@ -385,15 +385,18 @@ impl<E: Env> Persist<E> {
         if self.has_backup_all(asked, timeout).await {
             return;
         }
-        let shared = &self.shared;
-        let is_confirmed =
-            !shared.state.is_gated.load(Ordering::SeqCst) || shared.released().end >= shared.feed.end().0;
-        let cause = if is_confirmed {
+        let cause = if self.is_stream_confirmed() {
             "its store has not taken them"
         } else {
             "a replica or the append-only file has not confirmed them"
         };
         tracing::warn!("The backup lacks the last writes: {cause} within shutdown-timeout.");
+    }
+
+    /// The backup gets only what `durability` counts as confirmed.
+    fn is_stream_confirmed(&self) -> bool {
+        let shared = &self.shared;
+        !shared.state.is_gated.load(Ordering::SeqCst) || shared.released().end >= shared.feed.end().0
     }
 
     /// A primary has its backup send the last writes, and waits for that.
