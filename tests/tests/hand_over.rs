@@ -141,6 +141,8 @@ fn a_primary_that_refuses_writes_for_its_memory_is_named() {
     tests::eventually("another node names it", || is_named(&nodes[2]));
     nodes[0].client().ok("ACL SETUSER default -observe");
     assert!(explained(&nodes[2], "").iter().any(|(code, _)| code == "full-unknown"));
+    nodes[1].client().ok("ACL SETUSER default -observe");
+    assert!(explained(&nodes[2], "").iter().any(|(code, _)| code == "durability-unknown"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use crate::commands::observe_state::{self, IS_BEHIND, IS_DOWN, IS_FULL, LACKS_LEASE};
 use crate::env::Env;
-use crate::peer::primaries::{ask_other_primaries, ask_others, field};
+use crate::peer::primaries::{ask_others, field};
 use crate::shared::Shared;
 use gossip::explain::{Finding, Severity};
 use proto::resp::{Reply, Value, decode};
@@ -19,32 +19,42 @@ const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
 
 pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
     let Some(view) = shared.view.load_full() else { return Vec::new() };
+    let has_keys = |node: &NodeView| node.serves_slots() || node.role != Role::Primary;
+    let primaries = view.nodes.iter().filter(|node| node.serves_slots());
+    let primaries = Vec::from_iter(primaries.map(NodeView::client_address));
     let (mut states, mut findings) = (Vec::new(), Vec::new());
-    states.extend(own_state(shared, view.me()).filter(|_| view.me().serves_slots()));
-    for (address, answer) in ask_other_primaries(shared, user, STATE, PATIENCE).await {
+    states.extend(own_state(shared, view.me()).filter(|_| has_keys(view.me())));
+    for (address, answer) in ask_others(shared, has_keys, user, STATE, PATIENCE).await {
         match answer {
             Ok(all) => states.extend(field(&all, "state").map(|state| (address, state.clone()))),
             Err(error) if error.starts_with("NOPERM") || error.starts_with("ERR") => {
-                let text = format!("It is not known whether {address} is full: {error}.");
-                findings.push(finding(Severity::Notice, "full-unknown", &address, text));
+                findings.push(unknown(&address, primaries.contains(&address), &error));
             }
             Err(_) => {}
         }
     }
+    let (mut states, replicas): (Vec<_>, Vec<_>) =
+        states.into_iter().partition(|(address, _)| primaries.contains(address));
     findings.extend(states.iter().filter_map(|(address, state)| refusal(address, state)));
-    findings.extend(backup(&states, view.nodes.iter().filter(|node| node.serves_slots()).count()));
+    findings.extend(backup(&states, primaries.len()));
     for (address, state) in &states {
         let feeds = field(state, "feeds").and_then(Value::as_list).unwrap_or_default();
         findings.extend(feeds.iter().flat_map(|feed| of_feed(address, feed)));
     }
     findings.extend(different_feeds(&states));
-    let is_replica = |node: &NodeView| node.role != Role::Primary;
-    states.extend(own_state(shared, view.me()).filter(|_| is_replica(view.me())));
-    for (address, answer) in ask_others(shared, is_replica, user, STATE, PATIENCE).await {
-        states.extend(answer.ok().and_then(|all| Some((address, field(&all, "state")?.clone()))));
-    }
+    states.extend(replicas);
     findings.extend(different_durability(&states));
     findings
+}
+
+/// For a node that refuses to tell its state.
+fn unknown(address: &str, is_primary: bool, error: &str) -> Finding {
+    let (code, text) = if is_primary {
+        ("full-unknown", format!("It is not known whether {address} is full: {error}."))
+    } else {
+        ("durability-unknown", format!("It is not known which durability {address} has: {error}."))
+    };
+    finding(Severity::Notice, code, address, text)
 }
 
 fn own_state<E: Env>(shared: &Shared<E>, me: &NodeView) -> Option<(String, Value)> {
