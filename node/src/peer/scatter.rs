@@ -9,7 +9,7 @@ use crate::shared::connect::connect;
 use engine::Error;
 use proto::resp::{Refusal, Value, encode_command};
 use proto::view::{Health, NodeView};
-use proto::{ClusterView, SlotRange};
+use proto::{ClusterView, NodeId, SlotRange};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,7 +104,7 @@ async fn ask_nodes_in<E: Env, T>(
         tokio::task::spawn_local(exchange(
             shared.clone(),
             links.clone(),
-            node.clone(),
+            Asked { id: node.id, has_slots: node.serves_slots() },
             target,
             db,
             commands.clone(),
@@ -151,11 +151,18 @@ pub(crate) async fn ask_primaries_in<E: Env, T>(
     }
 }
 
+/// A node as it was when it was asked.
+#[derive(Clone, Copy)]
+struct Asked {
+    id: NodeId,
+    has_slots: bool,
+}
+
 /// A node that refuses the user ends the connection after its first reply.
 async fn exchange<E: Env>(
     shared: Arc<Shared<E>>,
     links: Arc<Links>,
-    node: NodeView,
+    node: Asked,
     target: Target,
     db: u16,
     commands: Arc<Vec<u8>>,
@@ -166,7 +173,7 @@ async fn exchange<E: Env>(
     let answer = tokio::select! {
         biased;
         answer = ask(&links, &key, request, connect) => answer,
-        () = is_gone(&shared, &node) => {
+        () = is_gone(&shared, node) => {
             return Err(Failure::ForNow(format!("CLUSTERDOWN {}:{} does not answer", target.host, target.port)));
         }
     };
@@ -182,9 +189,9 @@ async fn exchange<E: Env>(
 }
 
 /// Ends when a node has failed, or had slots and has none any more.
-async fn is_gone<E: Env>(shared: &Shared<E>, asked: &NodeView) {
+async fn is_gone<E: Env>(shared: &Shared<E>, asked: Asked) {
     let is_there =
-        |node: &NodeView| (node.serves_slots() || !asked.serves_slots()) && node.health != Health::Failed;
+        |node: &NodeView| (node.serves_slots() || !asked.has_slots) && node.health != Health::Failed;
     while shared.view.load().as_ref().is_some_and(|view| view.node(&asked.id).is_some_and(is_there)) {
         tokio::time::sleep(LOOK).await;
     }
@@ -214,7 +221,6 @@ fn joined<'a>(ranges: impl Iterator<Item = &'a SlotRange>) -> Option<Vec<SlotRan
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::NodeId;
     use proto::{Epoch, Slot};
 
     #[test]
