@@ -45,7 +45,8 @@ fn send(server: &Server, commands: &[Vec<Vec<u8>>]) -> std::io::Result<()> {
     commands.iter().for_each(|command| proto::resp::encode_command(command, &mut bytes));
     proto::resp::encode_command(&["QUIT"], &mut bytes);
     let stream = TcpStream::connect(("127.0.0.1", server.port))?;
-    stream.set_read_timeout(Some(DEADLINE))?;
+    // Some of these commands compute for seconds in the build of the tests, and take many times as long on a busy machine.
+    stream.set_read_timeout(Some(DEADLINE * 10))?;
     std::thread::scope(|scope| {
         // The server may end the connection early, as at a protocol error.
         scope.spawn(|| _ = (&stream).write_all(&bytes));
