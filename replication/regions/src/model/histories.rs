@@ -264,6 +264,14 @@ impl History {
         self.world.settle(true);
         self.world.write_sums(self.world.numbers()[0], usize::MAX);
         self.world.settle(true);
+        // One region's sums free the counters of all. But a record that was kept for a lapsed region waits for its own region's turn.
+        for at in self.world.numbers() {
+            let ledger = &self.world.sites[&at].primary.slot.ledger;
+            assert!(ledger.records.settled().all(|(_, item)| item.added().is_none()), "{ledger:?}");
+            assert_eq!(ledger.unsettled(), 0, "{ledger:?}");
+            self.world.write_sums(at, usize::MAX);
+            self.world.settle(true);
+        }
         self.note("all has settled".into());
         for ledger in self.world.sites.values().map(|site| &site.primary.slot.ledger) {
             assert!(ledger.is_empty(), "{ledger:?}");
@@ -689,7 +697,7 @@ impl History {
 #[test]
 fn regions_agree_after_some_have_lapsed() {
     let (mut refills, seeds) = (0, seeds(4000));
-    for seed in seeds.clone().chain([16_100, 3_046_860, 625_267_124]) {
+    for seed in seeds.clone().chain([16_100, 3_046_860, 457_431_655, 625_267_124]) {
         let mut history = History::new(seed, None);
         history.lapse(seed % 2 == 0);
         history.run();
