@@ -8,6 +8,7 @@ pub mod differential;
 pub mod http;
 mod peers;
 pub mod pod;
+mod ports;
 pub mod regions;
 pub mod relay;
 pub mod server;

@@ -2,13 +2,14 @@
 
 use crate::{Client, DEADLINE, Value, eventually, eventually_or, wait_for};
 use std::fs;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
+
+pub use crate::ports::{free_port, free_ports};
 
 /// A server that ends with its owner; so does its folder.
 pub struct Server {
@@ -279,26 +280,6 @@ fn fresh_dir() -> PathBuf {
     let _ = fs::remove_dir_all(&dir);
     fs::create_dir_all(&dir).expect("the folder for temporary files is ours");
     dir
-}
-
-/// A port that nobody has at present: each once in this process, and outside the range that the kernel gives to clients.
-pub fn free_port() -> u16 {
-    free_ports::<1>()[0]
-}
-
-/// As [`free_port`], several in a row.
-pub fn free_ports<const N: usize>() -> [u16; N] {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    const FIRST: u32 = 4_000;
-    const COUNT: u32 = 6_000;
-    let start = std::process::id() * 97;
-    loop {
-        let first = FIRST + (start + NEXT.fetch_add(N as u32, Ordering::Relaxed)) % COUNT;
-        let ports = std::array::from_fn(|at| first as u16 + at as u16);
-        if ports.iter().all(|port| TcpListener::bind(("0.0.0.0", *port)).is_ok()) {
-            return ports;
-        }
-    }
 }
 
 /// Our server, built as this test was.
