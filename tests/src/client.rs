@@ -1,6 +1,6 @@
 //! A client that does one thing after the other.
 
-use crate::DEADLINE;
+use crate::{DEADLINE, LONG_DEADLINE};
 use proto::resp::{decode, encode_command};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -21,9 +21,9 @@ impl Client {
         Ok(Client { stream, input: Vec::new() })
     }
 
-    /// For commands that compute for seconds at a low priority, and so take many times as long on a busy machine.
+    /// Waits for each reply until [`LONG_DEADLINE`].
     pub fn patient(self) -> Client {
-        self.stream.set_read_timeout(Some(DEADLINE * 10)).expect("it is not zero");
+        self.stream.set_read_timeout(Some(LONG_DEADLINE)).expect("it is not zero");
         self
     }
 

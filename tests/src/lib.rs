@@ -23,6 +23,9 @@ use std::time::{Duration, Instant};
 /// How long a test waits for what must come. Generous: it is only reached when the test fails.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
+/// For commands that compute for seconds in the build of the tests, and take many times as long on a busy machine.
+pub const LONG_DEADLINE: Duration = DEADLINE.saturating_mul(10);
+
 /// Waits until `probe` gives something. Panics with `what` at the deadline.
 pub fn wait_for<T>(what: &str, probe: impl FnMut() -> Option<T>) -> T {
     poll(probe).unwrap_or_else(|| panic!("waited in vain for {what}"))

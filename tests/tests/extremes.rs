@@ -3,7 +3,7 @@
 
 use std::io::Write;
 use std::net::TcpStream;
-use tests::{DEADLINE, Server};
+use tests::{LONG_DEADLINE, Server};
 use workload::extremes::edit;
 
 /// Commands of one line share a connection. A colon stands between the words that stay and those that are edited. None takes a host, a
@@ -45,8 +45,7 @@ fn send(server: &Server, commands: &[Vec<Vec<u8>>]) -> std::io::Result<()> {
     commands.iter().for_each(|command| proto::resp::encode_command(command, &mut bytes));
     proto::resp::encode_command(&["QUIT"], &mut bytes);
     let stream = TcpStream::connect(("127.0.0.1", server.port))?;
-    // Some of these commands compute for seconds in the build of the tests, and take many times as long on a busy machine.
-    stream.set_read_timeout(Some(DEADLINE * 10))?;
+    stream.set_read_timeout(Some(LONG_DEADLINE))?;
     std::thread::scope(|scope| {
         // The server may end the connection early, as at a protocol error.
         scope.spawn(|| _ = (&stream).write_all(&bytes));
