@@ -13,7 +13,10 @@ pub struct Folder(PathBuf);
 
 impl Folder {
     pub fn new() -> Folder {
-        let path = std::env::temp_dir().join(format!("shoal-backup-{}-{}", std::process::id(), free_port()));
+        Folder::below(&std::env::temp_dir())
+    }
+    pub fn below(parent: &Path) -> Folder {
+        let path = parent.join(format!("shoal-backup-{}-{}", std::process::id(), free_port()));
         std::fs::create_dir(&path).expect("the folder for temporary files is ours");
         Folder(path)
     }

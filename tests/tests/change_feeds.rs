@@ -274,7 +274,9 @@ fn a_shard_that_has_lost_its_data_begins_behind_a_gap() {
         entries(&mut nodes[0].client(), "s", 4, "event n lost"),
         ["incrby 1", "incrby 2", "gap -1", "incrby 1"]
     );
-    assert!(nodes[0].client().run("CLUSTER EXPLAIN").contains("gaps in the stream: 1"));
+    eventually("the gap is named", || {
+        nodes[0].client().run("CLUSTER EXPLAIN").contains("gaps in the stream: 1")
+    });
 }
 
 #[test]

@@ -14,7 +14,13 @@ struct Place {
 
 impl Place {
     fn new() -> Place {
-        let folder = Folder::new();
+        Place::at(Folder::new())
+    }
+    /// Before a planned failover a primary waits only one second for the store. An fsync on a busy disk can take longer.
+    fn in_memory() -> Place {
+        Place::at(Folder::below(Path::new("/dev/shm")))
+    }
+    fn at(folder: Folder) -> Place {
         Place { url: format!("file://{}/place", folder.text()), folder }
     }
     fn path(&self, name: &str) -> String {
@@ -522,8 +528,9 @@ fn a_cluster_comes_back_with_another_size() {
     old[0].insist(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", old[1].id));
     old[0].insist(&format!("MIGRATE 127.0.0.1 {} {{b}}1 0 5000", old[1].server.port));
     place.reaches(old[0].client(), &[]);
-    let explained = old[2].client().run("CLUSTER EXPLAIN");
-    assert!(explained.contains("The newest moment that can be restored is"), "{explained}");
+    let explained = || old[2].client().run("CLUSTER EXPLAIN");
+    let has_age = || explained().contains("The newest moment that can be restored is");
+    eventually_or("all shards have told the age of their backup", has_age, explained);
     old.iter_mut().for_each(|node| node.server.kill());
 
     let new = Cluster::new().shards(2).replicas(1).args(&args).start();
@@ -567,7 +574,7 @@ fn a_place_that_cannot_be_read_means_waiting() {
 
 #[test]
 fn a_cluster_without_files_ends_at_once_and_comes_back_whole() {
-    let place = Place::new();
+    let place = Place::in_memory();
     let args = place.args(&["--restore-from", &place.url]);
     let mut nodes = Cluster::new().shards(3).replicas(1).args(&args).start();
     nodes.iter().for_each(|node| waits_for_state(&node.server, "ok"));
@@ -619,7 +626,7 @@ fn late_uploads_of_a_former_primary_do_not_make_a_node_a_copy() {
 
 #[test]
 fn a_hand_over_that_fails_does_not_make_the_backup_incomplete() {
-    let place = Place::new();
+    let place = Place::in_memory();
     // Nothing enters the stream by itself.
     let more = "--durability in-sync --shutdown-timeout 2 --cluster-node-timeout 60000 --backup-interval-ms 60000 \
                 --repl-ping-replica-period 3600";
@@ -696,10 +703,13 @@ fn a_rolling_restart_keeps_the_window() {
     // Each replica was an empty shard for a moment when it joined, and may have a base of that.
     let bases = format!("{}/base/", nodes[0].client().run("CLUSTER MYSHARDID"));
     nodes[0].server.shut_down("");
+    // If the store is slow, the primary leaves the last write to its successor.
+    eventually("the backup has both writes", || {
+        place.restored(&["--restore-at", "end"]).run("MGET before after") == "1 2"
+    });
     let list = place.json("list", &[]);
     let ends = place.objects(&bases).iter().filter(|path| path.ends_with("end")).count();
     assert_eq!((list["windows"].as_array().unwrap().len(), ends), (1, 1), "{list}");
-    assert_eq!(place.restored(&["--restore-at", "end"]).run("MGET before after"), "1 2");
 }
 
 #[test]

@@ -130,25 +130,28 @@ fn explained(node: &Node, question: &str) -> Vec<(String, String)> {
     reply.as_list().expect("findings").iter().map(|f| (text(f, "code"), text(f, "text"))).collect()
 }
 
+fn has(node: &Node, code: &str) -> bool {
+    explained(node, "").iter().any(|(own, _)| own == code)
+}
+
 #[test]
 fn a_primary_that_refuses_writes_for_its_memory_is_named() {
     let nodes = cluster();
-    let is_named = |node: &Node| explained(node, "").iter().any(|(code, _)| code == "full");
+    let is_named = |node: &Node| has(node, "full");
     nodes[0].client().ok("SET k v");
     assert!(!is_named(&nodes[2]));
     nodes[0].client().ok("CONFIG SET maxmemory 1");
     assert!(is_named(&nodes[0]));
     tests::eventually("another node names it", || is_named(&nodes[2]));
     nodes[0].client().ok("ACL SETUSER default -observe");
-    assert!(explained(&nodes[2], "").iter().any(|(code, _)| code == "full-unknown"));
+    tests::eventually("the primary refuses to tell", || has(&nodes[2], "full-unknown"));
     nodes[1].client().ok("ACL SETUSER default -observe");
-    assert!(explained(&nodes[2], "").iter().any(|(code, _)| code == "durability-unknown"));
+    tests::eventually("the replica refuses to tell", || has(&nodes[2], "durability-unknown"));
 }
 
 #[test]
 fn refused_writes_and_a_replica_with_another_durability_are_named() {
     let mut nodes = cluster();
-    let has = |node: &Node, code: &str| explained(node, "").iter().any(|(own, _)| own == code);
     assert!(!has(&nodes[2], "refuses-writes") && !has(&nodes[2], "durability-differs"));
     nodes[0].client().ok("CONFIG SET min-replicas-to-write 3");
     tests::eventually("the primary is named", || has(&nodes[2], "refuses-writes"));
@@ -175,15 +178,14 @@ fn a_primary_that_shuts_down_passes_over_a_drained_replica() {
 fn no_client_notices_that_a_node_is_drained() {
     let nodes = cluster();
     let counters = Counters::start(&nodes);
-    let has = |node: &Node, code: &str| explained(node, "").iter().any(|(c, _)| c == code).then_some(());
     for round in 0..2 {
         let (from, to) = (&nodes[round], &nodes[1 - round]);
         counters.go_on();
         to.client().ok(&format!("CLUSTER DRAIN NODE {}", from.id));
         wait_for("the role to move", || (to.client().info("role") == "master").then_some(()));
-        wait_for("the end of it", || has(&nodes[2], "drained"));
+        tests::eventually("the end of it", || has(&nodes[2], "drained"));
         to.client().ok(&format!("CLUSTER DRAIN NODE {} STOP", from.id));
-        assert!(has(&nodes[2], "drained").is_none());
+        assert!(!has(&nodes[2], "drained"));
         wait_for("the former primary", || (from.client().info("master_link_status") == "up").then_some(()));
     }
     counters.end();
