@@ -38,7 +38,17 @@ impl Authority {
 
     /// The same for a key of another kind than P-256.
     pub fn issue_for(&self, name: &str, key: &KeyPair) {
+        self.sign(name, key, params(name));
+    }
+
+    /// As [`Authority::issue`], for a certificate that was valid until 2000.
+    pub fn issue_expired(&self, name: &str) {
         let mut params = params(name);
+        params.not_after = rcgen::date_time_ymd(2000, 1, 1);
+        self.sign(name, &KeyPair::generate().expect("there is randomness"), params);
+    }
+
+    fn sign(&self, name: &str, key: &KeyPair, mut params: CertificateParams) {
         params.subject_alt_names = vec![SanType::IpAddress(IpAddr::V4(Ipv4Addr::LOCALHOST))];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

@@ -415,3 +415,27 @@ fn the_mirror_and_the_upstream_are_reached_over_tls() {
     assert_eq!(reply.expect("an answer").as_text(), Some("OK"));
     assert_eq!(upstream.run("STRLEN k"), long.len().to_string());
 }
+
+#[test]
+fn an_expired_certificate_is_named_in_the_log() {
+    let house = Authority::new("expired");
+    let (mut server, _) = start(&house, &[]);
+    house.issue_expired("old");
+    let [certificate, key] = ["old.crt", "old.key"].map(|file| house.path(file));
+    server.client().ok(&format!("CONFIG SET tls-cert-file {certificate} tls-key-file {key}"));
+    server.shut_down("NOSAVE");
+    let log = server.log();
+    assert!(log.matches("has expired").count() == 1 && log.contains("the server certificate"), "{log}");
+}
+
+#[test]
+fn config_set_does_not_move_the_port_of_the_bus() {
+    let house = Authority::new("bus-port");
+    let (by_default, _) = start(&house, &["--cluster-enabled", "yes"]);
+    let refusal = by_default.run("CONFIG SET tls-cluster yes");
+    assert!(refusal.contains(&format!("cluster-port {}", by_default.port + 10000)), "{refusal}");
+    assert_eq!(by_default.run("CONFIG GET tls-cluster"), "tls-cluster no");
+    by_default.client().ok("CONFIG SET tls-cluster no");
+    let (named, _) = start(&house, &["--cluster-enabled", "yes", "--cluster-port", &free_port().to_string()]);
+    named.client().ok("CONFIG SET tls-cluster yes");
+}

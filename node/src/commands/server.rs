@@ -3,7 +3,7 @@
 use super::{cluster, sharing};
 use crate::cluster::decided::sharing::state::Edit;
 use crate::config::bytes::{from_bytes, to_bytes, to_path};
-use crate::config::{Config, Kind, rewrite, user_line};
+use crate::config::{Config, Kind, NodeSettings, rewrite, user_line};
 use crate::env::Env;
 use crate::env::open_files::Needs;
 use crate::listen::state::Relisten;
@@ -198,6 +198,9 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let first = pairs.first().map_or("", |(name, _)| *name);
         (crate::listen::is_concerned(&pairs, &config, &next), moved.is_some(), moved.unwrap_or(first))
     };
+    if !is_moved && pairs.iter().any(|(name, _)| *name == "tls-cluster") {
+        check_bus_port_stays(&shared.settings(), &NodeSettings::from(&next))?;
+    }
     if pairs.iter().any(|(name, _)| *name == "maxclients") {
         let wanted: u64 = next.get("maxclients").parse().expect("checked when it was set");
         let fit = shared.env.fit_clients(wanted, Needs::of(&next, shared.inboxes.len()));
@@ -249,6 +252,18 @@ fn config_set<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 type Pairs = Vec<(&'static str, Vec<String>)>;
+
+/// The default of `cluster-port` depends on `tls-cluster`. The node would announce a port on which it does not listen.
+fn check_bus_port_stays(now: &NodeSettings, next: &NodeSettings) -> Result<(), Error> {
+    if !now.is_cluster || next.cluster_port == now.cluster_port {
+        return Ok(());
+    }
+    Err(Error::err(&format!(
+        "CONFIG SET failed (possibly related to argument 'tls-cluster') - would change the port of the cluster bus. \
+         Set it in the configuration file together with cluster-port {}, and restart all nodes",
+        now.cluster_port
+    )))
+}
 
 fn not_alone(name: &str) -> Error {
     Error::err(&format!(

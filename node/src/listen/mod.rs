@@ -475,7 +475,9 @@ async fn refuse<E: Env>(shared: &Shared<E>, socket: E::Socket, text: &str) {
 /// Reads the configured files where that holds up no client. `Err`: the line for the log.
 pub async fn load<E: Env>(env: &E, config: &Config) -> Result<Arc<Tls>, String> {
     let (settings, env_) = (TlsSettings::from(config), env.clone());
-    env.blocking(move || env_.load_tls(&settings)).await.map(Arc::new)
+    let tls = env.blocking(move || env_.load_tls(&settings)).await?;
+    tls.warn_of_expired(env.now().wall);
+    Ok(Arc::new(tls))
 }
 
 #[cfg(test)]

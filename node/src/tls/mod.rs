@@ -210,6 +210,20 @@ impl Tls {
             lifetimes,
         })
     }
+
+    /// Expired certificates are loaded, as in Redis: not every peer checks them.
+    pub(crate) fn warn_of_expired(&self, now: proto::WallMs) {
+        let [server, client, authority] = self.lifetimes.each_ref().map(Option::as_ref);
+        let client = client.filter(|client| Some(*client) != server);
+        for (kind, lifetime) in [("server", server), ("client", client), ("CA", authority)] {
+            if let Some(expired) = lifetime.filter(|lifetime| lifetime.until_s < now.0 / 1000) {
+                tracing::warn!(
+                    "TLS: the {kind} certificate with the serial number {} has expired. Replace it, or connections may fail",
+                    expired.serial
+                );
+            }
+        }
+    }
 }
 
 /// What the sides have in common.
