@@ -153,6 +153,31 @@ fn a_dead_node_is_named_and_the_others_answer() {
     assert!(document.starts_with('{') && document.trim_end().ends_with('}'), "{document}");
 }
 
+#[test]
+fn check_and_watch_name_a_primary_that_refuses_commands() {
+    let mut nodes = tests::Cluster::new().witnesses(2).start();
+    let at = nodes[0].address();
+    let says = |words: &[&str], wanted: &str| {
+        let told = || text(&cluster(words).output().expect("it runs"));
+        tests::eventually_or(wanted, || told().contains(wanted), told);
+    };
+    let watch = ["watch", &at, "--once"];
+    for (change, wanted) in [
+        ("CONFIG SET maxmemory 1", "refuses writes: maxmemory is reached"),
+        ("CONFIG SET min-replicas-to-write 1", "refuses writes: too few replicas"),
+        ("ACL SETUSER default -observe", "was not checked"),
+    ] {
+        nodes[0].insist(change);
+        says(&["check", &at], &format!("{at} {wanted}"));
+        says(&watch, &format!("{at} {wanted}"));
+    }
+    nodes[0].client().ok("ACL SETUSER default +observe");
+    says(&watch, " 16384 of 16384 slots served");
+    nodes[1..].iter_mut().for_each(|node| node.server.kill());
+    says(&watch, &format!("{at} serves no keys"));
+    says(&watch, " 0 of 16384 slots served");
+}
+
 /// All keys with their values and when they expire. Redis has another DEBUG DIGEST.
 fn contents(clients: impl IntoIterator<Item = Client>) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();

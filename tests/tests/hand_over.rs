@@ -232,3 +232,19 @@ fn clients_notice_no_planned_change_of_primary() {
     });
     assert!(first[0].server.wait().success());
 }
+
+#[test]
+fn a_client_port_that_cannot_be_reached_is_named() {
+    let mut nodes = cluster();
+    tests::eventually("all answer", || !has(&nodes[2], "client-port"));
+    nodes[1].server.kill();
+    let closed = tests::server::free_port();
+    let args = format!(
+        "--cluster-enabled yes --cluster-port {} --cluster-announce-port {closed}",
+        nodes[1].bus_port
+    );
+    nodes[1].server.restart(&Vec::from_iter(args.split(' ')));
+    let is_it =
+        |(code, text): &(String, String)| code == "client-port" && text.contains(&format!(":{closed} "));
+    tests::eventually("the replica is named", || explained(&nodes[2], "").iter().any(is_it));
+}

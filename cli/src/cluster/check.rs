@@ -1,6 +1,7 @@
 //! `cluster check` and `cluster info`: what every node says, compared.
 
 use super::nodes::{Node, Nodes, call, describe, text};
+use super::refusal::Refusal;
 use super::versions::{self, Version};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
@@ -45,6 +46,13 @@ pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
     let mut found = look(&nodes)?;
     found.warnings.extend(versions::difference(&known));
     for primary in nodes.primaries().filter(|node| !node.slots.is_empty()) {
+        // A node that cannot be reached is among the problems already.
+        if !primary.is_failed()
+            && let Ok(mut client) = nodes.connect(primary)
+        {
+            let refusal = Refusal::ask(&mut client)?;
+            found.warnings.extend(refusal.map(|refusal| format!("{} {refusal}.", primary.address)));
+        }
         if nodes.replicas_of(&primary.id).next().is_none() {
             found
                 .warnings

@@ -24,6 +24,7 @@ pub(crate) mod output;
 mod placement;
 pub(crate) mod rdb_server;
 mod rebalance;
+mod refusal;
 mod reshard;
 mod restart;
 mod restore;

@@ -3,6 +3,7 @@
 use super::fleet::each;
 use super::moves::{self, Migration};
 use super::nodes::{Node, connect_within, describe, field, text};
+use super::refusal::Refusal;
 use super::table::{one_line, table};
 use super::{AdminError, Output, Result, interrupt::Interrupt};
 use crate::client::{Address, Client, Login};
@@ -26,6 +27,7 @@ pub fn run(address: &Address, once: bool, login: &Login, out: &Output) -> Result
         let picture = watch.look()?;
         out.set("nodes", objects(&picture.nodes));
         out.set("moves", objects(&picture.moves));
+        out.set("refusals", picture.refusals.clone());
         out.say(picture.text(usize::MAX).trim_end());
         return Ok(());
     }
@@ -84,15 +86,18 @@ fn objects(rows: &[Row]) -> Vec<Json> {
 }
 
 /// What is shown at one time.
+#[derive(Default)]
 struct Picture {
     head: String,
     nodes: Vec<Row>,
     moves: Vec<Row>,
+    /// A sentence for each node that refuses commands.
+    refusals: Vec<String>,
 }
 
 impl Picture {
     fn of(error: &AdminError) -> Picture {
-        Picture { head: format!("No node answers. {error}"), nodes: Vec::new(), moves: Vec::new() }
+        Picture { head: format!("No node answers. {error}"), ..Picture::default() }
     }
 
     /// So many lines at most.
@@ -105,6 +110,10 @@ impl Picture {
         }
         if !self.moves.is_empty() {
             text += &format!("\n{}", rows(&self.moves));
+        }
+        if !self.refusals.is_empty() {
+            text += "\n";
+            text.extend(self.refusals.iter().map(|sentence| format!("{}\n", one_line(sentence))));
         }
         if text.lines().count() <= lines {
             return text;
@@ -149,6 +158,7 @@ struct Life {
 struct Sample {
     info: String,
     moves: Vec<Migration>,
+    refusal: Option<Refusal>,
 }
 
 impl Sample {
@@ -156,7 +166,12 @@ impl Sample {
         let mut client = connect_within(&node.address, login, PATIENCE)?;
         let info = text(&mut client, &["INFO"])?;
         let moves = if node.is_primary() { moves::list(&mut client)? } else { Vec::new() };
-        Ok(Sample { info, moves })
+        let has_keys = !node.is_primary() || !node.slots.is_empty();
+        let refusal = if has_keys { Refusal::ask(&mut client)? } else { None };
+        Ok(Sample { info, moves, refusal })
+    }
+    fn serves_keys(&self) -> bool {
+        !matches!(self.refusal, Some(Refusal::All(_)))
     }
     fn number(&self, name: &str) -> Option<i64> {
         field(&self.info, name)?.parse().ok()
@@ -241,10 +256,17 @@ impl Watch<'_> {
             ]
         });
         let silent = samples.iter().filter(|s| s.is_none()).count();
-        let served: usize = nodes.iter().filter(|n| !n.is_failed()).map(Node::slot_count).sum();
+        let serving = nodes
+            .iter()
+            .zip(samples)
+            .filter(|(node, sample)| !node.is_failed() && sample.as_ref().is_some_and(Sample::serves_keys));
+        let served: usize = serving.map(|(node, _)| node.slot_count()).sum();
         let silent = if silent > 0 { format!(", {silent} silent") } else { String::new() };
         let head = format!("{} nodes{silent}, {served} of {} slots served", nodes.len(), proto::Slot::COUNT);
-        Picture { head, nodes: rows, moves: moves.collect() }
+        let refusals = nodes.iter().zip(samples).filter_map(|(node, sample)| {
+            Some(format!("{} {}.", node.address, sample.as_ref()?.refusal.as_ref()?))
+        });
+        Picture { head, nodes: rows, moves: moves.collect(), refusals: refusals.collect() }
     }
 
     /// What has become of a node since the last look.
@@ -288,7 +310,7 @@ mod tests {
     }
 
     fn sample(run_id: &str, more: &str) -> Option<Sample> {
-        Some(Sample { info: format!("run_id:{run_id}\r\n{more}"), moves: Vec::new() })
+        Some(Sample { info: format!("run_id:{run_id}\r\n{more}"), moves: Vec::new(), refusal: None })
     }
 
     #[test]
@@ -327,7 +349,8 @@ mod tests {
     #[test]
     fn a_picture_fits_the_window() {
         let row = |i: i32| vec![("node", i.into())];
-        let picture = Picture { head: "many".into(), nodes: (0..50).map(row).collect(), moves: Vec::new() };
+        let picture =
+            Picture { head: "many".into(), nodes: (0..50).map(row).collect(), ..Picture::default() };
         assert_eq!(picture.text(10).lines().count(), 10);
         assert_eq!(frame("abc\nb", 2), "\x1b[Hab\x1b[K\r\nb\x1b[K\x1b[J");
     }

@@ -17,7 +17,8 @@ pub(crate) async fn ask_other_primaries<E: Env>(
     words: &[&[u8]],
     patience: Duration,
 ) -> Vec<(String, Result<Value, String>)> {
-    ask_others(shared, NodeView::serves_slots, user, words, patience).await
+    let answers = ask_others(shared, NodeView::serves_slots, user, words, patience).await;
+    answers.into_iter().map(|(node, answer)| (node.client_address(), answer)).collect()
 }
 
 /// As [`ask_other_primaries`], for the chosen nodes.
@@ -27,18 +28,18 @@ pub(crate) async fn ask_others<E: Env>(
     user: &[u8],
     words: &[&[u8]],
     patience: Duration,
-) -> Vec<(String, Result<Value, String>)> {
+) -> Vec<(NodeView, Result<Value, String>)> {
     let Some(view) = shared.view.load_full() else { return Vec::new() };
     let commands = on_behalf_of(user, words);
     let is_asked =
         |node: &&NodeView| node.id != view.myself && is_chosen(node) && node.health != Health::Failed;
     let asked = view.nodes.iter().filter(is_asked).map(|node| {
         let answer = ask(shared.clone(), view.clone(), node.id, commands.clone(), patience);
-        (node.client_address(), tokio::task::spawn_local(answer))
+        (node.clone(), tokio::task::spawn_local(answer))
     });
     let mut answers = Vec::new();
-    for (address, answer) in Vec::from_iter(asked) {
-        answers.push((address, answer.await.unwrap_or_else(|error| Err(error.to_string()))));
+    for (node, answer) in Vec::from_iter(asked) {
+        answers.push((node, answer.await.unwrap_or_else(|error| Err(error.to_string()))));
     }
     answers
 }

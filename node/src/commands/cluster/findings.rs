@@ -1,5 +1,5 @@
 //! What CLUSTER EXPLAIN finds by asking the nodes for their state: commands that are refused, the age of the backup, change feeds that lag
-//! or lose entries, and settings that differ. Other findings name a node that does not answer.
+//! or lose entries, settings that differ, and client ports that do not answer.
 
 use crate::commands::observe_state::{self, IS_BEHIND, IS_DOWN, IS_FULL, LACKS_LEASE};
 use crate::env::Env;
@@ -7,7 +7,7 @@ use crate::peer::primaries::{ask_others, field};
 use crate::shared::Shared;
 use gossip::explain::{Finding, Severity};
 use proto::resp::{Reply, Value, decode};
-use proto::view::{NodeView, Role};
+use proto::view::{Health, NodeView, Role};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,23 +20,22 @@ const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
 pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
     let Some(view) = shared.view.load_full() else { return Vec::new() };
     let has_keys = |node: &NodeView| node.serves_slots() || node.role != Role::Primary;
-    let primaries = view.nodes.iter().filter(|node| node.serves_slots());
-    let primaries = Vec::from_iter(primaries.map(NodeView::client_address));
-    let (mut states, mut findings) = (Vec::new(), Vec::new());
-    states.extend(own_state(shared, view.me()).filter(|_| has_keys(view.me())));
-    for (address, answer) in ask_others(shared, has_keys, user, STATE, PATIENCE).await {
+    let own = own_state(shared).filter(|_| has_keys(view.me()));
+    let mut told = Vec::from_iter(own.map(|state| (view.me().clone(), state)));
+    let mut findings = Vec::new();
+    for (node, answer) in ask_others(shared, has_keys, user, STATE, PATIENCE).await {
         match answer {
-            Ok(all) => states.extend(field(&all, "state").map(|state| (address, state.clone()))),
-            Err(error) if error.starts_with("NOPERM") || error.starts_with("ERR") => {
-                findings.push(unknown(&address, primaries.contains(&address), &error));
-            }
-            Err(_) => {}
+            Ok(all) => told.extend(field(&all, "state").map(|state| (node, state.clone()))),
+            Err(error) => findings.extend(untold(view.me(), &node, &error)),
         }
     }
-    let (mut states, replicas): (Vec<_>, Vec<_>) =
-        states.into_iter().partition(|(address, _)| primaries.contains(address));
+    let (mut states, mut replicas) = (Vec::new(), Vec::new());
+    for (node, state) in told {
+        let of_its_role = if node.serves_slots() { &mut states } else { &mut replicas };
+        of_its_role.push((node.client_address(), state));
+    }
     findings.extend(states.iter().filter_map(|(address, state)| refusal(address, state)));
-    findings.extend(backup(&states, primaries.len()));
+    findings.extend(backup(&states, view.nodes.iter().filter(|node| node.serves_slots()).count()));
     for (address, state) in &states {
         let feeds = field(state, "feeds").and_then(Value::as_list).unwrap_or_default();
         findings.extend(feeds.iter().flat_map(|feed| of_feed(address, feed)));
@@ -45,6 +44,24 @@ pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Ve
     states.extend(replicas);
     findings.extend(different_durability(&states));
     findings
+}
+
+/// `None`: the node is silent on the bus too, which other findings say.
+fn untold(me: &NodeView, node: &NodeView, error: &str) -> Option<Finding> {
+    let address = node.client_address();
+    if error.starts_with("NOPERM") || error.starts_with("ERR") {
+        return Some(unknown(&address, node.serves_slots(), error));
+    }
+    if node.health != Health::Online {
+        return None;
+    }
+    let cause = error.strip_prefix("CLUSTERDOWN ").unwrap_or(error).trim_end_matches('.');
+    let text = format!(
+        "{} cannot query {address} at its client port ({cause}). If this lasts, check that node's load, firewall, \
+         announced address and passwords.",
+        me.client_address()
+    );
+    Some(finding(Severity::Warning, "client-port", &address, text))
 }
 
 /// For a node that refuses to tell its state.
@@ -57,10 +74,10 @@ fn unknown(address: &str, is_primary: bool, error: &str) -> Finding {
     finding(Severity::Notice, code, address, text)
 }
 
-fn own_state<E: Env>(shared: &Shared<E>, me: &NodeView) -> Option<(String, Value)> {
+fn own_state<E: Env>(shared: &Shared<E>) -> Option<Value> {
     let mut own = Reply::new(true);
     observe_state::write(shared, &mut own);
-    decode(own.as_bytes()).ok().flatten().map(|(state, _)| (me.client_address(), state))
+    decode(own.as_bytes()).ok().flatten().map(|(state, _)| state)
 }
 
 fn refusal(address: &str, state: &Value) -> Option<Finding> {
