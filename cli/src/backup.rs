@@ -298,6 +298,12 @@ fn fetch(folder: &Path, asked: &str, ask: impl FnOnce() -> Result<Json>, out: &O
     [("at_ms", found["at_ms"].clone()), ("keys", keys.into()), ("expired", expired.into())]
         .into_iter()
         .for_each(|(name, value)| out.set(name, value));
+    if !found["end_ms"].is_null() {
+        let [latest, end] = ["at_ms", "end_ms"].map(|name| time(&found[name]));
+        out.warn(format!(
+            "All shards have a backup up to {latest}, and some up to {end}. Any writes in between are left out: --at end includes them."
+        ));
+    }
     let more = if expired > 0 {
         format!(" {expired} more have expired since: --expiry shift keeps them.")
     } else {

@@ -593,6 +593,32 @@ fn a_cluster_without_files_ends_at_once_and_comes_back_whole() {
 }
 
 #[test]
+fn a_restore_of_latest_says_that_a_shard_has_more() {
+    let place = Place::new();
+    let args = place.args(&["--cluster-require-full-coverage", "no"]);
+    let mut nodes = Cluster::new().shards(2).witnesses(1).args(&args).start();
+    place.reaches(nodes[0].client(), &[]);
+    nodes[0].server.shut_down("");
+    nodes[1].insist("SET a 1");
+    nodes[1].server.shut_down("");
+    for (at, keys, is_warned) in [("latest", "0", true), ("end", "1", false)] {
+        let told = text(&place.tool("fetch", &[&place.path(at), "--at", at]));
+        assert_eq!(told.contains("--at end includes them"), is_warned, "{told}");
+        let mut server = place.restored(&["--restore-at", at]);
+        assert_eq!(server.run("DBSIZE"), keys);
+        server.shut_down("");
+        let log = server.log();
+        let advice = log.lines().find_map(|line| line.split_once("run shoal-cli backup fetch with "));
+        assert_eq!(advice.is_some(), is_warned, "{log}");
+        if let Some((_, options)) = advice {
+            let saved = place.path("advised");
+            let words = Vec::from_iter([saved.as_str()].into_iter().chain(options.split(' ')));
+            assert_eq!(place.json("fetch", &words)["keys"], 1);
+        }
+    }
+}
+
+#[test]
 fn nodes_that_do_not_share_the_directory_say_so() {
     let nodes =
         Cluster::new().shards(3).args(&["--backup-to", "file://own", "--backup-interval-ms", "50"]).start();

@@ -65,10 +65,18 @@ impl Wish {
 
     /// `None`: the place has no backup, so this is a first start.
     fn plan(&self, backup: &backup::plan::Backup) -> Result<Option<backup::plan::Plan>> {
-        match backup.plan(self.moment, false) {
-            Err(Error::Empty) if !matches!(self.moment, Moment::At(_)) => Ok(None),
-            plan => plan.map(Some),
+        let plan = match backup.plan(self.moment, false) {
+            Err(Error::Empty) if !matches!(self.moment, Moment::At(_)) => return Ok(None),
+            plan => plan?,
+        };
+        if let Some(end) = later_end(backup, self.moment, &plan) {
+            let [latest, end] = [plan.moment, end].map(backup::moment::text);
+            tracing::warn!(
+                "restore-from: all shards have a backup up to {latest}, and some up to {end}. Any writes in between \
+                 are left out. To get them, run shoal-cli backup fetch with --at {end} --allow-gaps"
+            );
         }
+        Ok(Some(plan))
     }
 
     /// Who is filled from the place of its own backup becomes its owner, unless the former one still writes.
@@ -140,4 +148,15 @@ async fn wait_after<E: Env>(shared: &Shared<E>, error: &Error, failures: &mut u3
     }
     *failures = (*failures + 1).min(7);
     tokio::time::sleep(std::time::Duration::from_millis(100 << *failures)).await;
+}
+
+/// For a restore of `latest`: the newest moment that some shard has, if the plan stops before it.
+fn later_end(
+    backup: &backup::plan::Backup,
+    asked: Moment,
+    plan: &backup::plan::Plan,
+) -> Option<backup::Stamp> {
+    let shards = backup.shards.iter().filter(|(home, _)| home.number == plan.number);
+    let end = shards.flat_map(|(_, shard)| shard.spans()).map(|span| span.to).max()?;
+    (asked == Moment::Latest && end > plan.moment).then_some(end)
 }

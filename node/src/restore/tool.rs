@@ -108,8 +108,8 @@ async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Jso
             Ok(json!({"writes": writes, "is_cut": is_cut, "gaps": Vec::from_iter(gaps), "damage": damage}))
         }
         "fetch" => {
-            let plan = backup
-                .plan(Moment::parse(&text("at")).map_err(Error::Local)?, request["allows_gaps"] == true)?;
+            let asked = Moment::parse(&text("at")).map_err(Error::Local)?;
+            let plan = backup.plan(asked, request["allows_gaps"] == true)?;
             let expiry = if text("expiry") == "shift" { Expiry::Shift } else { Expiry::Keep };
             let parts = fetch(
                 place,
@@ -125,7 +125,10 @@ async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Jso
                 );
                 json!({"name": part.file.keep(), "slots": slots, "at_ms": part.moment, "keys": part.keys, "expired": part.expired})
             };
-            Ok(json!({"at_ms": plan.moment, "files": Vec::from_iter(parts.into_iter().map(file))}))
+            let files = Vec::from_iter(parts.into_iter().map(file));
+            Ok(
+                json!({"at_ms": plan.moment, "end_ms": super::later_end(backup, asked, &plan), "files": files}),
+            )
         }
         _ => Err(Error::Local("shoal-cli and shoal-server are of different releases".into())),
     }
