@@ -1,7 +1,7 @@
 //! What people do to a running cluster loses no acknowledged write: nodes are added, stopped, started in any order,
 //! given other settings and other releases.
 
-use crate::versions::seen_by;
+use crate::versions::{level_of, seen_by};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -126,9 +126,9 @@ impl Cluster {
         });
     }
 
-    /// Waits until each node of this release knows which others have a feature level: on the bus, and on its link of replication.
-    fn wait_for_levels(&self, primary: usize, is_new: impl Fn(usize) -> bool) {
-        let level = |i: usize| if is_new(i) { "7" } else { "0" };
+    /// Waits until each node of this release knows the feature levels of the others: on the bus, and on its link of replication.
+    fn wait_for_levels(&self, primary: usize, old_level: &str, is_new: impl Fn(usize) -> bool) {
+        let level = |i: usize| if is_new(i) { "7" } else { old_level };
         for (i, node) in self.nodes.iter().enumerate().filter(|(i, _)| is_new(*i)) {
             for (other, Node { id, .. }) in self.nodes.iter().enumerate() {
                 let what = format!("node {i} to see level {} at node {other}", level(other));
@@ -437,11 +437,7 @@ fn a_cluster_is_upgraded_node_by_node_and_back() {
     // The router is younger than format 3.
     let has_format_2 =
         cluster.nodes[0].server.client().ok("CONFIG GET router-port").as_list().is_some_and(<[_]>::is_empty);
-    assert_eq!(
-        info(&cluster.nodes[0].server, "server", "shoal_feature_level"),
-        None,
-        "a release without a level"
-    );
+    let old_level = level_of(&cluster.nodes[0].server);
     for (release, is_upgrade) in [(shoal_binary().to_path_buf(), true), (before, false)] {
         let stop = Arc::new(AtomicBool::new(false));
         let ports: Vec<u16> = cluster.nodes[..2].iter().map(|n| n.server.port).collect();
@@ -456,7 +452,7 @@ fn a_cluster_is_upgraded_node_by_node_and_back() {
             assert_eq!(is_kept, has_format_2, "a cluster file of format 2 is kept");
             let primary = wait_for("somebody to serve", || (0..2).find(|i| cluster.nodes[*i].serves()));
             cluster.wait_whole(primary);
-            cluster.wait_for_levels(primary, |node| (node >= i) == is_upgrade);
+            cluster.wait_for_levels(primary, &old_level, |node| (node >= i) == is_upgrade);
         }
         stop.store(true, Ordering::Relaxed);
         let promised: Vec<u64> = loads.into_iter().map(|l| l.join().expect("the load ends well")).collect();

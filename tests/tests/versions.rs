@@ -18,6 +18,12 @@ pub fn seen_by(server: &Server, id: &str, name: &str) -> Option<String> {
     field(field(&cluster, "nodes")?.as_list()?.iter().find(is_meant)?, name).map(tests::client::flat)
 }
 
+/// The feature level of a server as its peers show it: 0 if it has none.
+pub fn level_of(server: &Server) -> String {
+    let level = server.info("shoal_feature_level");
+    if level.is_empty() { "0".into() } else { level }
+}
+
 fn version_of(program: &Path) -> String {
     let mut command = Command::new(program);
     command.arg("--version");
@@ -36,14 +42,14 @@ fn replicate(replica: &Server, primary: &Server) {
     eventually("the link is up", || replica.info("master_link_status") == "up");
 }
 
-/// A peer without a level is first the primary of a node of this release, and then its replica.
+/// Another server is first the primary of a node of this release, and then its replica.
 fn replicate_both_ways(start: impl Fn() -> Server) {
     let (primary, replica) = (start(), Server::shoal(ARGS));
     replicate(&replica, &primary);
-    assert_eq!(replica.info("shoal_primary_feature_level"), "0");
+    assert_eq!(replica.info("shoal_primary_feature_level"), level_of(&primary));
     let (primary, replica) = (Server::shoal(ARGS), start());
     replicate(&replica, &primary);
-    assert_eq!(primary.info("shoal_replicas_feature_level"), "0");
+    assert_eq!(primary.info("shoal_replicas_feature_level"), level_of(&replica));
 }
 
 #[test]
@@ -162,20 +168,24 @@ fn an_earlier_release_is_named_by_the_check() {
     nodes[0].insist(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", old.port));
     nodes[0].waits_for("cluster_known_nodes", "4");
     let said = cli::text(&cli::cluster(&[], &["check", &nodes[0].address()]).output().unwrap());
-    assert!(said.contains(&format!("(no feature level) at 127.0.0.1:{}", old.port)), "{said}");
+    let level = match level_of(&old).as_str() {
+        "0" => "no feature level".to_string(),
+        level => format!("feature level {level}"),
+    };
+    assert!(said.contains(&format!("{level}) at 127.0.0.1:{}", old.port)), "{said}");
 }
 
 #[test]
 #[ignore = "needs an earlier release's server in SHOAL_BEFORE"]
-fn an_earlier_release_in_another_region_has_no_level() {
+fn an_earlier_release_in_another_region_is_known_by_its_level() {
     if Server::start_binary(&earlier_release(), ARGS).client().call("REGION HELP").is_error() {
         return;
     }
     let args = &[ARGS, &["--region-home", "eu:* eu us:* us"]].concat();
     let (eu, mut us) = (Server::shoal(args), Server::start_binary(&earlier_release(), args));
     regions::unite(&[&eu, &us]);
-    let before = earlier_release();
-    for (program, level) in [(&*before, "0"), (shoal_binary(), "7"), (&*before, "0")] {
+    let (before, old_level) = (earlier_release(), level_of(&us));
+    for (program, level) in [(&*before, &*old_level), (shoal_binary(), "7"), (&*before, &*old_level)] {
         us.shut_down("SAVE");
         us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));
