@@ -178,6 +178,14 @@ fn check_and_watch_name_a_primary_that_refuses_commands() {
     says(&watch, " 0 of 16384 slots served");
 }
 
+#[test]
+fn watch_shows_a_node_of_redis() {
+    let Some(redis) = Server::redis(&["--cluster-enabled", "yes"]) else { return };
+    redis.client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
+    let told = || succeeds(&["watch", &format!("127.0.0.1:{}", redis.port), "--once"]);
+    tests::eventually_or("it answers", || told().contains("nodes, 16384 of 16384 slots served"), told);
+}
+
 /// All keys with their values and when they expire. Redis has another DEBUG DIGEST.
 fn contents(clients: impl IntoIterator<Item = Client>) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();

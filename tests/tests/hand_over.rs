@@ -248,3 +248,14 @@ fn a_client_port_that_cannot_be_reached_is_named() {
         |(code, text): &(String, String)| code == "client-port" && text.contains(&format!(":{closed} "));
     tests::eventually("the replica is named", || explained(&nodes[2], "").iter().any(is_it));
 }
+
+#[test]
+fn a_replica_that_cannot_log_in_to_its_primary_is_named() {
+    let nodes = cluster();
+    tests::eventually("the link is up", || !has(&nodes[1], "replica-link"));
+    nodes[1].client().ok("CONFIG SET masteruser nobody masterauth wrong");
+    nodes[0].client().ok("CLIENT KILL TYPE replica");
+    nodes.iter().for_each(|node| tests::eventually("the link is named", || has(node, "replica-link")));
+    let names_directive = || explained(&nodes[1], "").iter().any(|(_, text)| text.contains("masterauth"));
+    tests::eventually("the cause is named", names_directive);
+}

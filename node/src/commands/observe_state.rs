@@ -11,6 +11,7 @@ use proto::resp::{Fields, Reply};
 pub(super) const IS_FULL: &str = "maxmemory is reached, and no key may be evicted";
 pub(super) const IS_DOWN: &str = "the cluster is down";
 pub(super) const LACKS_LEASE: &str = "the primary has no lease from the voters";
+pub(super) const LACKS_REPLICAS: &str = "too few replicas are in sync";
 pub(super) const IS_BEHIND: &str = "the region is behind, or is a copy";
 
 pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
@@ -55,7 +56,7 @@ pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'sta
         () if status.is_log_failing => ("writes", "the AOF cannot be written"),
         () if status.is_save_failing => ("writes", "the RDB file cannot be saved"),
         () if status.is_short_of_copies || settings.engine.min_replicas_to_write > status.good_replicas => {
-            ("writes", "too few replicas are in sync")
+            ("writes", LACKS_REPLICAS)
         }
         () if is_behind => ("writes", IS_BEHIND),
         () if is_full(shared) => ("writes", IS_FULL),

@@ -1,11 +1,12 @@
 //! What CLUSTER EXPLAIN finds by asking the nodes for their state: commands that are refused, the age of the backup, change feeds that lag
-//! or lose entries, settings that differ, and client ports that do not answer.
+//! or lose entries, settings that differ, and connections that fail.
 
-use crate::commands::observe_state::{self, IS_BEHIND, IS_DOWN, IS_FULL, LACKS_LEASE};
+use crate::commands::observe_state::{self, IS_BEHIND, IS_DOWN, IS_FULL, LACKS_LEASE, LACKS_REPLICAS};
 use crate::env::Env;
 use crate::peer::primaries::{ask_others, field};
 use crate::shared::Shared;
 use gossip::explain::{Finding, Severity};
+use proto::ClusterView;
 use proto::resp::{Reply, Value, decode};
 use proto::view::{Health, NodeView, Role};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Ve
     }
     let (mut states, mut replicas) = (Vec::new(), Vec::new());
     for (node, state) in told {
+        findings.extend(broken_link(&view, &node, &state));
         let of_its_role = if node.serves_slots() { &mut states } else { &mut replicas };
         of_its_role.push((node.client_address(), state));
     }
@@ -56,11 +58,13 @@ fn untold(me: &NodeView, node: &NodeView, error: &str) -> Option<Finding> {
         return None;
     }
     let cause = error.strip_prefix("CLUSTERDOWN ").unwrap_or(error).trim_end_matches('.');
-    let text = format!(
-        "{} cannot query {address} at its client port ({cause}). If this lasts, check that node's load, firewall, \
-         announced address and passwords.",
-        me.client_address()
-    );
+    let advice = if cause.contains("WRONGPASS") || cause.contains("NOAUTH") {
+        "Nodes log in to each other with masteruser and masterauth"
+    } else {
+        "If this lasts, check that node's load, firewall and announced address, and with TLS set tls-replication yes"
+    };
+    let text =
+        format!("{} cannot query {address} at its client port ({cause}). {advice}.", me.client_address());
     Some(finding(Severity::Warning, "client-port", &address, text))
 }
 
@@ -72,6 +76,19 @@ fn unknown(address: &str, is_primary: bool, error: &str) -> Finding {
         ("durability-unknown", format!("It is not known which durability {address} has: {error}."))
     };
     finding(Severity::Notice, code, address, text)
+}
+
+/// Other findings name a primary that is down.
+fn broken_link(view: &ClusterView, node: &NodeView, state: &Value) -> Option<Finding> {
+    let Role::Replica(primary) = node.role else { return None };
+    let primary = view.node(&primary).filter(|primary| primary.health == Health::Online)?;
+    if !matches!(field(state, "is_link_up"), Some(Value::Bool(false))) {
+        return None;
+    }
+    let (address, primary) = (node.client_address(), primary.client_address());
+    let text =
+        format!("{address} has no link to its primary {primary}, or is still syncing. Its log says more.");
+    Some(finding(Severity::Warning, "replica-link", &address, text))
 }
 
 fn own_state<E: Env>(shared: &Shared<E>) -> Option<Value> {
@@ -88,6 +105,13 @@ fn refusal(address: &str, state: &Value) -> Option<Finding> {
             Severity::Warning,
             "full",
             format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys."),
+        ),
+        (_, LACKS_REPLICAS) => (
+            Severity::Warning,
+            "refuses-writes",
+            format!(
+                "{address} refuses writes: {LACKS_REPLICAS}. Start or add a replica, or lower min-replicas-to-write or min-in-sync."
+            ),
         ),
         ("writes", why) => (Severity::Warning, "refuses-writes", format!("{address} refuses writes: {why}.")),
         (_, why) => (Severity::Error, "refuses-all", format!("{address} serves no keys: {why}.")),
