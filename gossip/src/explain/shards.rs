@@ -110,7 +110,7 @@ impl Report<'_> {
                 (
                     "promise-runs",
                     format!(
-                        "{primary} {why}, but {voters} of {of} voters have promised it one, for {at_most_ms} ms at most. Then a \
+                        "{primary} {why}, but {voters} of {of} voters have promised it a lease, for {at_most_ms} ms at most. Then a \
                          replica takes its place"
                     ),
                 )

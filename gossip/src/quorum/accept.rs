@@ -174,6 +174,7 @@ impl Core {
 
 impl Leader {
     fn on_new_version(&mut self, now: proto::Mono, topo: &Topology) {
+        self.version_changed = now;
         self.failovers.clear();
         // Who has been promoted needs no preference any more.
         let is_primary = |shard, node| topo.shard(shard).is_none_or(|s| s.primary.node == node);

@@ -156,6 +156,9 @@ impl Core {
             let of = self.record.topology.voters.len();
             let voters = self.voters_for(now, index, false);
             let Primary { node, boot, store } = shard.primary;
+            // The voters and the primary need a moment to confirm a new version.
+            let is_spreading =
+                now.mono < leader.version_changed + self.times.election + self.times.lease_period;
             // The very process must live, and hear the voters. Its own lease this node knows for certain.
             let is_heard = |at: Mono| now.mono < at + self.times.wait;
             let serves = match node == self.record.node {
@@ -165,10 +168,10 @@ impl Core {
                         && self.membership.is_online(node)
                         && self.spread.heard_at(node).is_some_and(is_heard)
                         && !self.vote.deaf.contains(&node)
-                        && self.is_up_to_date(node)
+                        && (is_spreading || self.is_up_to_date(node))
                 }
             };
-            if serves && voters >= self.votes_needed() {
+            if serves && (is_spreading || voters >= self.votes_needed()) {
                 return None;
             }
             let at_most_ms = self.longest_wait(&self.record.topology).as_millis() as u64;

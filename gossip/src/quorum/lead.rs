@@ -33,6 +33,8 @@ pub(crate) struct Leader {
     /// Answers already given, by (asker, its life, its number), so that a repeated request is not carried out twice.
     pub answered: VecDeque<((Primary, u64), Result<(Outcome, Epoch), Refusal>)>,
     pub began: Mono,
+    /// When the latest version was decided, or this node began to lead.
+    pub version_changed: Mono,
     pub next_heartbeat: Mono,
     pub next_upkeep: Mono,
     pub members_changed: Mono,
@@ -110,6 +112,7 @@ impl Leader {
             preferred: BTreeMap::new(),
             answered: VecDeque::new(),
             began: now,
+            version_changed: now,
             next_heartbeat: now,
             next_upkeep: now,
             members_changed: now,

@@ -70,6 +70,20 @@ fn disk_full_primary_hands_over_and_comes_back() {
 }
 
 #[test]
+fn a_decision_that_is_still_spreading_is_not_explained_as_a_failover() {
+    let mut world = cared_for(Heal::No);
+    let leader = world.leader();
+    let command = Command::Decide(Request::Setting { name: "x".into(), value: Some("1".into()) });
+    world.step(leader, Event::Command { token: u64::MAX, command });
+    for ms in 0..1000 {
+        world.run(1);
+        let is_failing_over = |shard| world.core(leader).failover_stage(world.now(), shard).is_some();
+        assert!(!(0..3).any(is_failing_over), "after {ms} ms");
+    }
+    assert_eq!(world.topo(leader).setting("x"), Some("1"));
+}
+
+#[test]
 fn with_advise_it_is_only_said() {
     let mut world = cared_for(Heal::Advise);
     world.ail(1, Vitals::LOG_FAILS);
