@@ -14,6 +14,7 @@ use super::tier::{Fetched, Tier};
 use super::weights::{Among, Weights};
 use crate::cold::Place;
 use crate::rdb::ThinValue;
+use crate::value::cpu_prefetch::prefetch;
 use crate::value::{Collection, Kind, Value, ValueMut, ValueRef};
 use proto::{SharedBytes, Slot};
 use std::io;
@@ -165,6 +166,15 @@ impl LookAhead<'_> {
     pub fn go_on(ahead: &mut [LookAhead<'_>]) {
         ahead.iter_mut().for_each(|one| one.matches = one.seg.prefetch_pointer(one.hash));
         ahead.iter().for_each(|one| one.seg.prefetch_entry(one.hash, one.matches));
+    }
+
+    /// As [`LookAhead::go_on`], where each hash is the random number of a [`Db::sample`].
+    #[inline]
+    pub(super) fn go_on_to_samples(ahead: &[LookAhead<'_>]) {
+        ahead.iter().for_each(|one| one.seg.prefetch_sample_pointer(one.hash));
+        for entry in ahead.iter().filter_map(|one| one.seg.sample(one.hash)) {
+            prefetch(Entry::new(entry).address());
+        }
     }
 }
 

@@ -13,6 +13,10 @@ use crate::{Collection, Series};
 use arrayvec::ArrayVec;
 use proto::Slot;
 
+/// Slots that are locked together: what a worker runs at a time.
+const SLOTS_TOGETHER: usize = 32;
+type HeldSlots<'a> = ArrayVec<SlotGuard<'a>, SLOTS_TOGETHER>;
+
 /// Takes steps until there is no other. `step` is told the number of each and how many elements it is for, and returns for how
 /// many there is another.
 #[inline]
@@ -44,6 +48,16 @@ impl Keyspace {
         line.lock().try_lock().then(|| SlotGuard::to_prefetch(self, line, slot))
     }
 
+    /// Locks a slot unless it is in `held` already. False: somebody else holds it.
+    #[inline(always)]
+    fn hold_to_prefetch<'a>(&'a self, slot: Slot, held: &mut HeldSlots<'a>) -> bool {
+        let Some(guard) = self.try_lock_to_prefetch(slot) else {
+            return held.iter().any(|guard| guard.slot() == slot);
+        };
+        held.push(guard);
+        true
+    }
+
     /// Where a key is, whose slot's line is asked for: the first stage of looking it up.
     #[inline(never)] // of all that a key is hashed for one copy is enough
     pub fn key_ahead(&self, key: &[u8]) -> KeyAhead {
@@ -72,20 +86,14 @@ impl Keyspace {
     /// The stages behind the first, for several keys at a time: asks for the segments, then for the places in them that point to
     /// entries, then for the entries. Leaves out what is in locked slots.
     pub fn prefetch(&self, db: u16, keys: &[KeyAhead]) {
-        /// Slots that are locked together: what a worker runs at a time.
-        const TOGETHER: usize = 32;
         let home = self.place(db);
-        for keys in keys.chunks(TOGETHER) {
-            let mut held: ArrayVec<SlotGuard<'_>, TOGETHER> = ArrayVec::new();
-            let mut ahead: ArrayVec<LookAhead<'_>, TOGETHER> = ArrayVec::new();
+        for keys in keys.chunks(SLOTS_TOGETHER) {
+            let mut held = HeldSlots::new();
+            let mut ahead: ArrayVec<LookAhead<'_>, SLOTS_TOGETHER> = ArrayVec::new();
             for key in keys {
-                match self.try_lock_to_prefetch(key.slot) {
-                    Some(guard) => held.push(guard),
-                    // Nearly always: not held by another thread.
-                    None if held.iter().any(|guard| guard.slot() == key.slot) => {}
-                    None => continue,
-                }
-                if let Some(one) = Db::of_home(self, key.slot, home).look_ahead(key.hash) {
+                if self.hold_to_prefetch(key.slot, &mut held)
+                    && let Some(one) = Db::of_home(self, key.slot, home).look_ahead(key.hash)
+                {
                     ahead.push(one);
                 }
             }
@@ -95,19 +103,18 @@ impl Keyspace {
 
     /// As [`Keyspace::prefetch`], for what [`Db::sample`] will choose in these slots by these random numbers.
     pub fn prefetch_samples(&self, db: u16, draws: &[(Slot, u64)]) {
-        draws.iter().for_each(|(slot, _)| prefetch(std::ptr::from_ref(self.line(*slot)).cast::<u8>()));
-        // One slot at a time is locked, since all draws may be of the same.
-        for (slot, rand) in draws {
-            if let Some(guard) = self.try_lock_to_prefetch(*slot) {
-                guard.db(db).look_ahead(*rand);
-            }
-        }
-        for (slot, rand) in draws {
-            if let Some(guard) = self.try_lock_to_prefetch(*slot)
-                && let Some(entry) = guard.db(db).sample(*rand)
-            {
-                prefetch(entry.address());
-            }
+        let home = self.place(db);
+        for draws in draws.chunks(SLOTS_TOGETHER) {
+            draws.iter().for_each(|(slot, _)| self.prefetch_slot(*slot));
+            // All locks come first: taking one waits for the reads before it, which then do not overlap.
+            let mut held = HeldSlots::new();
+            let draws: ArrayVec<_, SLOTS_TOGETHER> =
+                draws.iter().filter(|(slot, _)| self.hold_to_prefetch(*slot, &mut held)).collect();
+            let ahead: ArrayVec<_, SLOTS_TOGETHER> = draws
+                .iter()
+                .filter_map(|(slot, rand)| Db::of_home(self, *slot, home).look_ahead(*rand))
+                .collect();
+            LookAhead::go_on_to_samples(&ahead);
         }
     }
 

@@ -162,6 +162,17 @@ impl Seg {
         unsafe { RawEntry::from_exposed(self.word(i) & !LOW) }
     }
 
+    /// The entry that `rand` chooses. `None`: the segment is empty.
+    #[inline]
+    pub(crate) fn sample(self, rand: u64) -> Option<RawEntry> {
+        self.sample_position(rand).map(|i| self.entry(i))
+    }
+    #[inline]
+    fn sample_position(self, rand: u64) -> Option<usize> {
+        // The low bits are independent of the high ones that chose the segment.
+        (rand as u32 as usize).checked_rem(self.len())
+    }
+
     /// Position of `key`, whose hash is `hash`, and its entry.
     #[inline(always)]
     pub(crate) fn find(self, hash: u64, key: &[u8]) -> Option<(usize, RawEntry)> {
@@ -312,6 +323,14 @@ impl Seg {
                 return self.entry(i).prefetch();
             }
             matches &= matches - 1;
+        }
+    }
+
+    /// Asks the CPU for the line with the pointer that [`Seg::sample`] will read.
+    #[inline]
+    pub(crate) fn prefetch_sample_pointer(self, rand: u64) {
+        if let Some(i) = self.sample_position(rand) {
+            prefetch(self.pointer_at(i));
         }
     }
 

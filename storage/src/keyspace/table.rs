@@ -188,9 +188,8 @@ impl Root {
         let mut at = rand;
         loop {
             let (seg, next) = self.segment_from(at)?;
-            if seg.len() > 0 {
-                // The low bits are independent of the high ones that chose the segment.
-                return Some(seg.entry((rand as u32 as usize) % seg.len()));
+            if let Some(entry) = seg.sample(rand) {
+                return Some(entry);
             }
             at = next.unwrap_or(0);
         }

@@ -9,7 +9,7 @@
 //!
 //! The access clock of an entry is 24 bits: seconds for LRU; minutes (16 bits) and a logarithmic counter (8) for LFU.
 //!
-//! Invariant: no lock is held when this begins, and one slot is locked at a time.
+//! Invariant: no lock is held when this begins, or while it waits for another.
 
 pub use super::lru::{fresh, idle_s, lfu_decayed, plain_clock, touched};
 
