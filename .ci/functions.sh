@@ -2,7 +2,10 @@
 # shellcheck shell=bash disable=SC2154
 
 # A cluster is upgraded from these commits, and taken back to them.
-earlier_commits=(1e57717c15fd0719b40e13a7a506f591d4f7a05d 0781208e48820764759f5413a0256d568c99010c ecd23dd748d1e549346696245322d96e3953eb26)
+earlier_commits=(
+    1e57717c15fd0719b40e13a7a506f591d4f7a05d 0781208e48820764759f5413a0256d568c99010c ecd23dd748d1e549346696245322d96e3953eb26
+    ca07ca0a2c55df8dbb873f29fae92d5cf52114bd
+)
 
 # Runs a command of the Python package, see tests/harness/__main__.py.
 harness() { (cd tests && python3 -m harness "$@"); }
