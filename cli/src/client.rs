@@ -69,6 +69,13 @@ pub(crate) fn is_passing(error: &str) -> bool {
     Refusal::of(error.as_bytes()).is_some_and(|refusal| refusal != Refusal::NoLogin)
 }
 
+/// Whether an error reply says that the server lacks the command or subcommand. Redis 6 writes `Unknown subcommand`.
+pub(crate) fn is_unknown_command(error: &str) -> bool {
+    ["ERR unknown command", "ERR unknown subcommand", "ERR Unknown subcommand"]
+        .iter()
+        .any(|start| error.starts_with(start))
+}
+
 /// Why there is no reply.
 #[derive(Debug)]
 pub enum ClientError {

@@ -1,4 +1,4 @@
-//! `shoal-cli cluster explain` and `drain` against recorded replies of CLUSTER EXPLAIN and CLUSTER DRAIN.
+//! `shoal-cli cluster explain`, `drain`, `check` and `watch` against recorded replies.
 
 use proto::resp::{Reply, decode};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -84,6 +84,7 @@ fn serve(mut stream: TcpStream, port: u16, seen: &Mutex<Vec<String>>, explained:
                 }
                 line if line.starts_with("CLUSTER EXPLAIN ") => findings(&[LOSS], &mut reply),
                 line if line.starts_with("INFO") => reply.bulk(b"availability_zone:eu/a\r\n"),
+                line if line.starts_with("OBSERVE") => reply.error("ERR no answer"),
                 _ => reply.ok(),
             }
             seen.lock().expect("no thread has panicked").push(line);
@@ -177,4 +178,13 @@ fn errors_that_are_explained_give_1() {
     node.run(&["explain", "--loss-zone", "eu/a"]);
     node.run(&["explain", "--shard", "7"]);
     assert_eq!(node.asked()[2..], ["CLUSTER EXPLAIN LOSS ZONE eu/a", "CLUSTER EXPLAIN SHARD 7"]);
+}
+
+#[test]
+fn a_primary_that_does_not_tell_what_it_refuses_is_named() {
+    let node = Node::start(&[&[WELL]]);
+    for words in [&["check"][..], &["watch", "--once"]] {
+        let (_, text) = node.run(words);
+        assert!(text.contains("was not checked for refused writes: ERR no answer."), "{text}");
+    }
 }

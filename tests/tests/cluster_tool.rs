@@ -184,6 +184,7 @@ fn watch_shows_a_node_of_redis() {
     redis.client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
     let told = || succeeds(&["watch", &format!("127.0.0.1:{}", redis.port), "--once"]);
     tests::eventually_or("it answers", || told().contains("nodes, 16384 of 16384 slots served"), told);
+    assert!(!told().contains("was not checked"));
 }
 
 /// All keys with their values and when they expire. Redis has another DEBUG DIGEST.

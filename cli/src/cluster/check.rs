@@ -37,22 +37,17 @@ pub fn short(id: &str) -> &str {
 
 pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
-    let mut known = Vec::new();
+    let (mut known, mut refusals) = (Vec::new(), Vec::new());
     for node in &nodes.all {
-        let version = Version::ask(&nodes, node);
+        let (version, refusal) = ask(&nodes, node);
+        refusals.extend(refusal.map(|refusal| format!("{} {refusal}.", node.address)));
         show(node, version.as_ref(), out);
         known.extend(version.map(|version| (node.address.to_string(), version)));
     }
     let mut found = look(&nodes)?;
     found.warnings.extend(versions::difference(&known));
+    found.warnings.extend(refusals);
     for primary in nodes.primaries().filter(|node| !node.slots.is_empty()) {
-        // A node that cannot be reached is among the problems already.
-        if !primary.is_failed()
-            && let Ok(mut client) = nodes.connect(primary)
-        {
-            let refusal = Refusal::ask(&mut client)?;
-            found.warnings.extend(refusal.map(|refusal| format!("{} {refusal}.", primary.address)));
-        }
         if nodes.replicas_of(&primary.id).next().is_none() {
             found
                 .warnings
@@ -69,6 +64,21 @@ pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
     found.problems.iter().for_each(|p| out.say(format!("[WARNING] {p}")));
     let noun = if found.problems.len() == 1 { "problem" } else { "problems" };
     Err(AdminError::Refused(format!("{} {noun} found", found.problems.len())))
+}
+
+/// A node's release, and what it refuses if it is a primary with slots.
+fn ask(nodes: &Nodes, node: &Node) -> (Option<Version>, Option<Refusal>) {
+    if node.is_failed() {
+        return (None, None);
+    }
+    let has_slots = node.is_primary() && !node.slots.is_empty();
+    match nodes.connect(node) {
+        Ok(mut client) => {
+            let refusal = if has_slots { Refusal::ask(&mut client) } else { None };
+            (Version::ask(&mut client), refusal)
+        }
+        Err(error) => (None, has_slots.then(|| Refusal::unknown(error))),
+    }
 }
 
 /// What is wrong with a cluster, one sentence each.

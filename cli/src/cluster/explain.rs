@@ -5,7 +5,7 @@ use super::fields::Map;
 use super::history::time;
 use super::nodes::{Nodes, connect};
 use super::{AdminError, Output, Result};
-use crate::client::{Address, Client, Login};
+use crate::client::{Address, Client, Login, is_unknown_command};
 use proto::Slot;
 use proto::resp::Value;
 
@@ -61,7 +61,7 @@ fn words(about: &About, nodes: &Nodes) -> Result<Vec<String>> {
 pub fn ask(client: &mut Client, about: &[String]) -> Result<Vec<Finding>> {
     let words = ["CLUSTER", "EXPLAIN"].into_iter().chain(about.iter().map(String::as_str));
     match client.call(&words.collect::<Vec<_>>())? {
-        Value::Error(text) if text.contains("nknown subcommand") => Err(AdminError::Refused(format!(
+        Value::Error(text) if is_unknown_command(&text) => Err(AdminError::Refused(format!(
             "{} runs a version without CLUSTER EXPLAIN. See shoal-cli cluster check",
             client.address
         ))),

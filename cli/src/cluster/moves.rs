@@ -2,10 +2,12 @@
 
 use super::nodes::{Node, Nodes, call, ranges_text};
 use super::{AdminError, Output, Result, fields::Map};
-use crate::client::{Address, Client, Login};
+use crate::client::{Address, Client, Login, is_unknown_command};
 use proto::resp::Value;
 use proto::{Slot, SlotRange};
 use std::time::{Duration, Instant};
+
+const LIST: &[&str] = &["CLUSTER", "GETSLOTMIGRATIONS"];
 
 /// Slots that go from one primary to another.
 pub struct Move<'n> {
@@ -121,7 +123,16 @@ impl Migration {
 
 /// Moves that a node takes or took part in; the newest last.
 pub fn list(client: &mut Client) -> Result<Vec<Migration>> {
-    Ok(parse(&call(client, &["CLUSTER", "GETSLOTMIGRATIONS"])?))
+    Ok(parse(&call(client, LIST)?))
+}
+
+/// As [`list`], and empty at Redis, which lacks the command.
+pub(super) fn list_if_known(client: &mut Client) -> Result<Vec<Migration>> {
+    match client.call(LIST)? {
+        Value::Error(text) if is_unknown_command(&text) => Ok(Vec::new()),
+        Value::Error(text) => Err(AdminError::Refused(format!("{}: {text}", client.address))),
+        reply => Ok(parse(&reply)),
+    }
 }
 
 fn parse(reply: &Value) -> Vec<Migration> {

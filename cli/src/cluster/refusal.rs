@@ -1,8 +1,8 @@
 //! Whether a node refuses commands on its keys, as with OOM or NOREPLICAS, for `cluster check` and `cluster watch`.
 
-use super::Result;
 use super::fields::Map;
-use crate::client::Client;
+use super::table::one_line;
+use crate::client::{Client, is_unknown_command};
 use proto::resp::Value;
 use std::fmt;
 
@@ -10,25 +10,37 @@ use std::fmt;
 pub enum Refusal {
     Writes(String),
     All(String),
-    /// The user may not ask.
-    Unknown,
+    /// The node has not told, for this reason.
+    Unknown(String),
 }
 
 impl Refusal {
     /// `None`: the node refuses nothing, or is a server without OBSERVE.
-    pub fn ask(client: &mut Client) -> Result<Option<Refusal>> {
+    pub fn ask(client: &mut Client) -> Option<Refusal> {
         // The history from a moment in the far future on is empty. Its state is the present one.
-        let reply = client.call(&["OBSERVE", "HISTORY", "60", "99999999999"])?;
-        if matches!(&reply, Value::Error(text) if text.starts_with("NOPERM")) {
-            return Ok(Some(Refusal::Unknown));
+        match client.call(&["OBSERVE", "HISTORY", "60", "99999999999"]) {
+            Ok(Value::Error(text)) if is_unknown_command(&text) => None,
+            Ok(Value::Error(text)) if text.starts_with("NOPERM") => {
+                Some(Refusal::Unknown("the user lacks +observe".into()))
+            }
+            Ok(Value::Error(text)) => Some(Refusal::unknown(text)),
+            Err(error) => Some(Refusal::unknown(error)),
+            Ok(reply) => Refusal::of_state(Map::of(&reply).get("state")?),
         }
-        let Some(state) = Map::of(&reply).get("state").map(Map::of) else { return Ok(None) };
+    }
+
+    pub fn unknown(cause: impl fmt::Display) -> Refusal {
+        Refusal::Unknown(one_line(cause.to_string().trim_end_matches('.')))
+    }
+
+    fn of_state(state: &Value) -> Option<Refusal> {
+        let state = Map::of(state);
         let why = state.text("refuses_because");
-        Ok(match state.text("refuses").as_str() {
+        match state.text("refuses").as_str() {
             "" => None,
             "writes" => Some(Refusal::Writes(why)),
             _ => Some(Refusal::All(why)),
-        })
+        }
     }
 }
 
@@ -37,7 +49,7 @@ impl fmt::Display for Refusal {
         match self {
             Refusal::Writes(why) => write!(f, "refuses writes: {why}"),
             Refusal::All(why) => write!(f, "serves no keys: {why}"),
-            Refusal::Unknown => write!(f, "was not checked for refused writes: the user lacks +observe"),
+            Refusal::Unknown(why) => write!(f, "was not checked for refused writes: {why}"),
         }
     }
 }

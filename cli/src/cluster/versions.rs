@@ -1,6 +1,7 @@
 //! Which release each node runs, for `cluster check`.
 
-use super::nodes::{Node, Nodes, field, text};
+use super::nodes::{field, text};
+use crate::client::Client;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -15,11 +16,8 @@ pub(super) struct Version {
 
 impl Version {
     /// `None`: the node does not answer, refuses INFO, or is no Shoal.
-    pub(super) fn ask(nodes: &Nodes, node: &Node) -> Option<Version> {
-        if node.is_failed() {
-            return None;
-        }
-        Version::of_info(&text(&mut nodes.connect(node).ok()?, &["INFO", "server"]).ok()?)
+    pub(super) fn ask(client: &mut Client) -> Option<Version> {
+        Version::of_info(&text(client, &["INFO", "server"]).ok()?)
     }
 
     fn of_info(info: &str) -> Option<Version> {

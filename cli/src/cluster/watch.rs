@@ -165,14 +165,9 @@ impl Sample {
     fn take(node: &Node, login: &Login) -> Result<Sample> {
         let mut client = connect_within(&node.address, login, PATIENCE)?;
         let info = text(&mut client, &["INFO"])?;
-        let moves = match node.is_primary().then(|| moves::list(&mut client)) {
-            // Redis lacks the command.
-            Some(Err(AdminError::Refused(text))) if text.contains("nknown subcommand") => Vec::new(),
-            Some(moves) => moves?,
-            None => Vec::new(),
-        };
+        let moves = if node.is_primary() { moves::list_if_known(&mut client)? } else { Vec::new() };
         let has_keys = !node.is_primary() || !node.slots.is_empty();
-        let refusal = if has_keys { Refusal::ask(&mut client)? } else { None };
+        let refusal = if has_keys { Refusal::ask(&mut client) } else { None };
         Ok(Sample { info, moves, refusal })
     }
     fn serves_keys(&self) -> bool {
