@@ -69,12 +69,8 @@ fn ask<E: Env>(
     let shared = node.clone();
     let answer = Box::new(move |result: Result<Decided, Refusal>| {
         pending_reply.answer(|out| match result {
-            Ok(Decided::Explained(mut findings)) => {
-                // The core says that all is well by what it knows itself.
-                let is_well = others.iter().all(|finding| finding.severity == Severity::Ok);
-                findings.retain(|finding| is_well || finding.severity != Severity::Ok);
-                findings.extend(others);
-                findings.sort_by_key(|finding| finding.severity);
+            Ok(Decided::Explained(of_voters)) => {
+                let findings = super::findings::merged(of_voters, others);
                 out.array(findings.len());
                 findings.iter().for_each(|finding| write(out, finding));
             }

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// The code of the finding that says how old the backup is.
 const BACKUP: &str = "backup";
+/// The code for a primary that says itself that it has no lease, or sees the cluster down.
+const CUT_OFF: &str = "cut-off";
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The history from a moment in the far future on is empty. Its state is the present one.
 const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
@@ -46,6 +48,21 @@ pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Ve
     states.extend(replicas);
     findings.extend(different_durability(&states));
     findings
+}
+
+/// The findings of the voters and the others in one list, the gravest first.
+pub(super) fn merged(mut of_voters: Vec<Finding>, mut others: Vec<Finding>) -> Vec<Finding> {
+    // The voters name the cause. But their leader cannot judge leases while versions follow each other quickly, as in a reshard.
+    if of_voters.iter().any(|finding| finding.severity == Severity::Error) {
+        others.retain(|finding| finding.code != CUT_OFF);
+    }
+    // The voters say that all is well by what they know themselves.
+    if others.iter().any(|finding| finding.severity != Severity::Ok) {
+        of_voters.retain(|finding| finding.severity != Severity::Ok);
+    }
+    of_voters.extend(others);
+    of_voters.sort_by_key(|finding| finding.severity);
+    of_voters
 }
 
 /// `None`: the node is silent on the bus too, which other findings say.
@@ -99,8 +116,13 @@ fn own_state<E: Env>(shared: &Shared<E>) -> Option<Value> {
 
 fn refusal(address: &str, state: &Value) -> Option<Finding> {
     let (severity, code, text) = match (text(state, "refuses"), text(state, "refuses_because")) {
-        // The findings of the voters and of the regions say more about these.
-        ("", _) | (_, IS_DOWN | LACKS_LEASE | IS_BEHIND) => return None,
+        // The findings of the regions say more about a region that is behind.
+        ("", _) | (_, IS_BEHIND) => return None,
+        (_, why @ (IS_DOWN | LACKS_LEASE)) => (
+            Severity::Error,
+            CUT_OFF,
+            format!("{address} says that {why}. If this lasts, run shoal-cli cluster explain {address}."),
+        ),
         (_, IS_FULL) => (
             Severity::Warning,
             "full",
@@ -217,4 +239,29 @@ fn text<'a>(state: &'a Value, name: &str) -> &'a str {
 
 fn finding(severity: Severity, code: &str, subject: &str, text: String) -> Finding {
     Finding { severity, code: code.into(), text, subject: subject.into(), since_ms: 0, remedy: String::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_primary_that_is_cut_off_is_named_unless_the_voters_know_more() {
+        for why in [LACKS_LEASE, IS_DOWN] {
+            let mut state = Reply::new(true);
+            state.fields(|f| {
+                f.text("refuses", "all");
+                f.text("refuses_because", why);
+            });
+            let (state, _) = decode(state.as_bytes()).unwrap().unwrap();
+            let codes = |severity, code| {
+                let of_voters = vec![finding(severity, code, "cluster", String::new())];
+                let all = merged(of_voters, Vec::from_iter(refusal("a:1", &state)));
+                Vec::from_iter(all.into_iter().map(|finding| finding.code))
+            };
+            assert_eq!(codes(Severity::Ok, "ok"), ["cut-off"]);
+            assert_eq!(codes(Severity::Warning, "link-down"), ["cut-off", "link-down"]);
+            assert_eq!(codes(Severity::Error, "promise-runs"), ["promise-runs"]);
+        }
+    }
 }
