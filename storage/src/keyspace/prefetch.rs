@@ -120,17 +120,17 @@ impl Keyspace {
 
     /// The stages behind [`Keyspace::prefetch`] for keys that hold time series.
     pub fn prefetch_series(&self, db: u16, keys: &[KeyAhead]) {
-        const TOGETHER: usize = 32;
         let home = self.place(db);
-        for keys in keys.chunks(TOGETHER) {
-            let held: ArrayVec<_, TOGETHER> =
-                keys.iter().filter_map(|key| Some((self.try_lock_to_prefetch(key.slot)?, key))).collect();
-            let entries = held.iter().filter_map(|(_, key)| {
-                self.root_ref(key.slot, home).locate(key.hash)?.probe(key.hash, |_| true)
-            });
-            let values: ArrayVec<_, TOGETHER> = entries.map(|entry| entry.value()).collect();
+        for keys in keys.chunks(SLOTS_TOGETHER) {
+            let mut held = HeldSlots::new();
+            let keys: ArrayVec<_, SLOTS_TOGETHER> =
+                keys.iter().filter(|key| self.hold_to_prefetch(key.slot, &mut held)).collect();
+            let entries = keys
+                .iter()
+                .filter_map(|key| self.root_ref(key.slot, home).locate(key.hash)?.probe(key.hash, |_| true));
+            let values: ArrayVec<_, SLOTS_TOGETHER> = entries.map(|entry| entry.value()).collect();
             Series::prefetch_all(
-                &values.into_iter().filter_map(Series::of).collect::<ArrayVec<_, TOGETHER>>(),
+                &values.into_iter().filter_map(Series::of).collect::<ArrayVec<_, SLOTS_TOGETHER>>(),
             );
         }
     }
