@@ -184,6 +184,16 @@ fn get_allocates_nothing() {
 }
 
 #[test]
+fn deleting_a_string_does_not_copy_it() {
+    for len in [3, 64, 1000, 5000] {
+        let mut bench = Bench::new();
+        (0..2).for_each(|i| _ = bench.run(&[b"SET", &key(i), &vec![b'a'; len]]));
+        bench.run(&[b"DEL", &key(0)]);
+        assert_eq!(bench.run(&[b"DEL", &key(1)]), (0, b":1\r\n".as_slice()), "{len} bytes");
+    }
+}
+
+#[test]
 fn overwriting_with_an_equal_size_allocates_nothing() {
     for len in [0, 3, 64, 1000, 5000] {
         let mut bench = Bench::new();

@@ -408,6 +408,14 @@ impl<'a> DbMut<'a> {
         // SAFETY: the entry was taken out of its only table.
         Some(unsafe { raw.into_value() })
     }
+    /// As [`DbMut::remove`], for a caller that only drops the value. `None`: nothing is left to drop. A short string is freed here, without
+    /// being read or copied.
+    #[doc(hidden)]
+    pub fn unlink(&mut self, key: &[u8], hash: u64) -> Option<Value> {
+        let raw = self.take(key, hash)?;
+        // SAFETY: the entry was taken out of its only table.
+        unsafe { raw.into_garbage() }
+    }
     /// Deletes a key, dropping its value here. Returns whether it was there.
     pub fn delete(&mut self, key: &[u8], hash: u64) -> bool {
         let Some(raw) = self.take(key, hash) else { return false };

@@ -821,6 +821,19 @@ impl RawEntry {
         }
     }
 
+    /// Frees the entry, and hands out its value if that may be large.
+    /// SAFETY: nothing uses the entry any more.
+    pub(crate) unsafe fn into_garbage(self) -> Option<Value> {
+        // SAFETY: by contract.
+        unsafe {
+            if matches!(self.form(), Form::Str) && !self.is_shared_str() {
+                self.free();
+                return None;
+            }
+            Some(self.into_value())
+        }
+    }
+
     /// Frees the entry and hands out its value; for one that is in a store, an empty string.
     /// SAFETY: nothing uses the entry any more.
     pub(crate) unsafe fn into_value(self) -> Value {

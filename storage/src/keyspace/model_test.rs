@@ -193,6 +193,17 @@ fn collections_are_accounted_through_every_change() {
 }
 
 #[test]
+fn unlink_leaves_only_large_strings_to_drop() {
+    let ks = keyspace();
+    let (mut guard, h) = (ks.lock(slot(1)).unwrap(), ks.hash(b"k"));
+    for len in [0, 100, 5000, (1 << 16) - 1, 1 << 16] {
+        set(&mut guard.db_mut(0), &ks, b"k", &vec![b'v'; len], Expiry::None);
+        assert_eq!(guard.db_mut(0).unlink(b"k", h).is_some(), len == 1 << 16);
+        assert_eq!(ks.len(0), 0);
+    }
+}
+
+#[test]
 fn encodings_follow_how_a_string_was_written() {
     let ks = keyspace();
     let mut guard = ks.lock(slot(1)).unwrap();

@@ -535,10 +535,7 @@ impl<'g> Keys<'g> {
 
     /// Removes a key whose time has come, as a write of its own.
     pub fn expire(&mut self, key: &[u8]) {
-        self.note_last_value(key);
-        let (mut db, hash) = self.db_mut(key, Opening::Expired);
-        let value = db.remove(key, hash);
-        value.into_iter().for_each(|value| self.discard(value));
+        self.unlink(key, Opening::Expired);
         let verb: &[u8] = if self.settings.lazyfree_lazy_expire { b"UNLINK" } else { b"DEL" };
         self.unit.push_expired(self.db, &[verb, key]);
         self.stats.expired.add(1);
@@ -787,11 +784,7 @@ impl<'g> Keys<'g> {
 
     /// Removes the collection at a key, of which nothing is to be left. The caller has said [`Keys::changed`].
     pub fn drop_all(&mut self, key: &[u8]) {
-        self.note_last_value(key);
-        let (mut db, hash) = self.db_mut(key, Opening::Value);
-        if let Some(value) = db.remove(key, hash) {
-            self.discard(value);
-        }
+        self.unlink(key, Opening::Value);
         self.event(key, notify::GENERIC, "del");
     }
 
@@ -964,11 +957,17 @@ impl<'g> Keys<'g> {
             self.note_missing(key);
             return false;
         }
-        self.note_last_value(key);
-        let (mut db, hash) = self.db_mut(key, Opening::Value);
-        let value = db.remove(key, hash).expect("it is there");
-        self.discard(value);
+        self.unlink(key, Opening::Value);
         true
+    }
+
+    #[inline]
+    fn unlink(&mut self, key: &[u8], opening: Opening) {
+        self.note_last_value(key);
+        let (mut db, hash) = self.db_mut(key, opening);
+        if let Some(value) = db.unlink(key, hash) {
+            self.discard(value);
+        }
     }
 
     /// Frees a value: here if it is small, elsewhere if it is not.
