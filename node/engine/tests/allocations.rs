@@ -187,9 +187,10 @@ fn get_allocates_nothing() {
 fn deleting_a_string_does_not_copy_it() {
     for len in [3, 64, 1000, 5000] {
         let mut bench = Bench::new();
-        (0..2).for_each(|i| _ = bench.run(&[b"SET", &key(i), &vec![b'a'; len]]));
-        bench.run(&[b"DEL", &key(0)]);
-        assert_eq!(bench.run(&[b"DEL", &key(1)]), (0, b":1\r\n".as_slice()), "{len} bytes");
+        (0..100).for_each(|i| _ = bench.run(&[b"SET", &key(i), &vec![b'a'; len]]));
+        // A few allocate: the table shrinks, and the pool lists an empty span.
+        let without = (0..100).filter(|i| bench.run(&[b"DEL", &key(*i)]) == (0, b":1\r\n")).count();
+        assert!(without >= 80, "{without} of 100 with {len} bytes");
     }
 }
 
