@@ -131,7 +131,7 @@ impl Client {
 pub fn flat(value: &Value) -> String {
     match value {
         Value::Error(text) => text.clone(),
-        Value::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
+        Value::Array(items) | Value::Push(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
         value => match (value.as_bytes(), value.as_int()) {
             (Some(bytes), _) => String::from_utf8_lossy(bytes).into_owned(),
             (None, Some(n)) => n.to_string(),

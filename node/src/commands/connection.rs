@@ -269,8 +269,9 @@ fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     shared.users.begin(cx.session);
     cx.session.user().into_iter().for_each(|user| cx.host.client.set_user(user));
     super::client::set_name(cx, Vec::new());
+    let reply_start = cx.out.len();
     cx.out.simple("RESET");
-    Ok(HostOutcome::Done)
+    Ok(super::pubsub::reply_after_messages(cx, reply_start))
 }
 
 const READONLY: Command = Command {

@@ -1,5 +1,6 @@
 //! Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB.
 
+use crate::client::inbox::ClientMessage;
 use crate::client::pubsub::{Receiver, Space};
 use crate::cluster::messages::state::Outbox;
 use crate::env::Env;
@@ -219,7 +220,7 @@ fn confirm<E: Env>(cx: &mut HostCx<E>, verb: &str, name: Option<&[u8]>, space: S
 }
 
 fn unsubscribe<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
-    let verb = SPACES[space as usize].2;
+    let (verb, reply_start) = (SPACES[space as usize].2, cx.out.len());
     let names: Vec<Vec<u8>> = match cx.args.len() {
         1 => cx.connection().subscriptions.borrow().spaces[space as usize].iter().cloned().collect(),
         _ => cx.args[1..].iter().map(|n| n.to_vec()).collect(),
@@ -231,7 +232,18 @@ fn unsubscribe<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
         remove(cx, space, &name);
         confirm(cx, verb, Some(&name), space);
     }
-    Ok(HostOutcome::Done)
+    Ok(reply_after_messages(cx, reply_start))
+}
+
+/// Queues the reply that ends a subscription behind the messages in the worker's inbox. No further message can come: publishers post
+/// under the lock that unsubscribing has taken. A transaction keeps its reply, since only RESP3 allows one to a subscriber.
+pub(super) fn reply_after_messages<E: Env>(cx: &mut HostCx<E>, reply_start: usize) -> HostOutcome {
+    let (shared, client) = (cx.host.shared, cx.host.client);
+    if cx.is_nested() || shared.inbox_of(client).is_empty() {
+        return HostOutcome::Done;
+    }
+    shared.tell(client, ClientMessage::Reply { bytes: cx.out.split_off(reply_start), written: 0 });
+    HostOutcome::Later
 }
 
 fn remove<E: Env>(cx: &mut HostCx<E>, space: Space, name: &[u8]) {

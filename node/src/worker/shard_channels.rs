@@ -41,6 +41,7 @@ impl<E: Env> Worker<E> {
             out
         };
         self.describe(connection, 0, self.shared.env.now());
-        connection.send(&out.take(), 0, self.released());
+        // The inbox may still hold messages of the channel, which go first.
+        self.shared.tell(&connection.client, ClientMessage::Push(self.shared.messages.make(out.take())));
     }
 }
