@@ -201,3 +201,39 @@ fn a_long_pipeline_goes_on_behind_a_second_command_that_waits() {
     client.receive().unwrap();
     assert_eq!(client.receive_text(), "PONG");
 }
+
+#[test]
+fn no_message_follows_the_reply_that_ends_its_subscription() {
+    let server = start();
+    for (subscribe, publish, end, expected) in [
+        ("SUBSCRIBE", "PUBLISH", "UNSUBSCRIBE", ["message news x", "unsubscribe news 0"]),
+        ("PSUBSCRIBE", "PUBLISH", "PUNSUBSCRIBE", ["pmessage news news x", "punsubscribe news 0"]),
+        ("SSUBSCRIBE", "SPUBLISH", "SUNSUBSCRIBE", ["smessage news x", "sunsubscribe news 0"]),
+        ("SUBSCRIBE", "PUBLISH", "RESET", ["message news x", "RESET"]),
+    ] {
+        let mut client = server.client();
+        client.ok("HELLO 3");
+        client.ok(&format!("{subscribe} news"));
+        // In one batch, so the message is still in the worker's inbox when the subscription ends.
+        client.send_raw(format!("{publish} news x\r\n{end}\r\nECHO next\r\n").as_bytes()).unwrap();
+        assert_eq!([(); 4].map(|()| client.receive_text()), ["1", expected[0], expected[1], "next"]);
+    }
+}
+
+#[test]
+fn a_time_to_live_begins_after_the_wait_for_a_script() {
+    // KEYS takes the global lock.
+    const SCRIPT: &str = "redis.call('KEYS', '*') redis.call('PUBLISH', 'begun', '')
+        local begun = os.clock() while os.clock() - begun < 0.5 do end";
+    let server =
+        Server::start(&["--workers", "4", "--workers-active", "4", "--busy-reply-threshold", "60000"]);
+    let (mut slow, mut listener, mut locker) = (server.client(), server.client(), server.client());
+    listener.ok("SUBSCRIBE begun");
+    locker.ok("SET before 1 PX 1000000");
+    slow.send(&["EVAL", SCRIPT, "0"]).unwrap();
+    listener.receive().unwrap();
+    locker.ok("SET after 1 PX 1000000");
+    let [before, after] =
+        ["before", "after"].map(|key| locker.ok(&format!("PEXPIRETIME {key}")).as_int().unwrap());
+    assert!(after - before >= 490, "{} ms apart", after - before);
+}

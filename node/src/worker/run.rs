@@ -34,6 +34,8 @@ pub(super) struct Inside<'a> {
     has_left: bool,
     /// A slow script holds the global lock exclusively: the rest of the batch does without.
     is_given_up: bool,
+    /// The worker has waited for the global lock, so the time in its [`BatchState`] is old.
+    has_waited: bool,
 }
 
 impl Inside<'_> {
@@ -202,18 +204,24 @@ impl<E: Env> Worker<E> {
             core.gathers_replies = groups.len() > 1;
             core.sampler.begin(self.shared.observe.samples.interval_max());
             let mut gate = self.gate.borrow_mut();
-            let mut inside = Inside { gate: gate.stand_before(), has_left: true, is_given_up: false };
+            let mut inside =
+                Inside { gate: gate.stand_before(), has_left: true, is_given_up: false, has_waited: false };
+            let mut is_time_old = false;
             let poll_delay = &mut *self.poll_delay.borrow_mut();
             for group in &groups {
                 poll_delay.count(&group.connection.last_seen);
                 inside.has_left |= inside.gate.give_way_soon();
-                let (core, inside, ahead) = (&mut core, &mut inside, &mut ahead);
-                match batch_state.view.filter(|_| group.connection.is_routed()) {
-                    Some(view) => self.run_routed(core, inside, batch, group, batch_state, view, ahead),
-                    None => {
-                        _ = self.run_group(core, inside, batch, group, group.items.end, batch_state, ahead)
-                    }
+                if !inside.gate.is_inside() {
+                    self.goes_inside(&mut inside, batch_state);
                 }
+                is_time_old |= std::mem::take(&mut inside.has_waited);
+                let (core, inside, ahead) = (&mut core, &mut inside, &mut ahead);
+                let mut run = |state: &BatchState| match state.view.filter(|_| group.connection.is_routed()) {
+                    Some(view) => self.run_routed(core, inside, batch, group, state, view, ahead),
+                    None => _ = self.run_group(core, inside, batch, group, group.items.end, state, ahead),
+                };
+                // The worker keeps the lock while it reads the time again. A later batch could lose it to the next script.
+                if is_time_old { BatchState::with(&self.shared, run) } else { run(batch_state) }
             }
             self.end_staging(&mut core, &groups);
             core.sampler.end(batch.items.len());
@@ -506,7 +514,7 @@ impl<E: Env> Worker<E> {
         if !inside.gate.is_inside() && !self.goes_inside(inside, batch_state) {
             return Entry::Outside;
         }
-        if inside.has_left && batch_state.is_outdated(&self.shared.state) {
+        if inside.has_waited || inside.has_left && batch_state.is_outdated(&self.shared.state) {
             return Entry::Outdated;
         }
         inside.has_left = false;
@@ -518,6 +526,7 @@ impl<E: Env> Worker<E> {
         inside.has_left = true;
         let slow_ms = batch_state.settings.engine.busy_reply_threshold_ms;
         while !inside.is_given_up && !inside.gate.return_soon() {
+            inside.has_waited = true;
             let now = self.shared.env.now().mono;
             // A script that is slow and not outside has closed it.
             inside.is_given_up = self.shared.engine.keyspace.gate().is_held()
