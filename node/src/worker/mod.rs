@@ -228,7 +228,7 @@ impl<E: Env> Worker<E> {
     async fn serve(self: Rc<Self>) {
         self.shared.env.step_forward();
         loop {
-            self.exec_context();
+            self.turn();
             if self.is_stopped.get() {
                 break;
             }
@@ -255,7 +255,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// All connections that are ready join the batch before it runs.
-    fn exec_context(self: &Rc<Self>) {
+    fn turn(self: &Rc<Self>) {
         if !self.inbox.is_empty() {
             self.open_letters();
             if self.is_stopped.get() {

@@ -126,7 +126,7 @@ mod tests {
             let (rest, poll_delay, now) = (REST, PollDelay::default(), Mono(1));
             Load { clients, together: 1, us, busy: 80, rest, poll_delay, seen, next: 0, now, spent: 0 }
         }
-        fn exec_context(&mut self) -> bool {
+        fn turn(&mut self) -> bool {
             for _ in 0..self.together {
                 self.poll_delay.count(&self.seen[self.next % self.clients]);
                 self.next += 1;
@@ -141,16 +141,16 @@ mod tests {
         /// Whether a batch ends with a rest after some windows of another load.
         fn after(&mut self, windows: u32, busy: u64, us: u64) -> bool {
             (self.busy, self.us) = (busy, us);
-            (0..windows * WINDOW).for_each(|_| _ = self.exec_context());
-            self.exec_context()
+            (0..windows * WINDOW).for_each(|_| _ = self.turn());
+            self.turn()
         }
         fn rests(mut self) -> usize {
             let begin = (WINDOWS_MIN * WINDOW) as usize / self.together;
             for _ in 0..begin {
-                assert!(!self.exec_context(), "too little is known yet");
+                assert!(!self.turn(), "too little is known yet");
             }
-            (0..begin).for_each(|_| _ = self.exec_context());
-            (0..100).filter(|_| self.exec_context()).count()
+            (0..begin).for_each(|_| _ = self.turn());
+            (0..100).filter(|_| self.turn()).count()
         }
     }
 
@@ -195,9 +195,9 @@ mod tests {
         let mut load = Load::new(50, 10);
         for _ in 0..100 {
             load.busy = 90;
-            let burst = (0..(WINDOWS_MIN - 2) * WINDOW).filter(|_| load.exec_context()).count();
+            let burst = (0..(WINDOWS_MIN - 2) * WINDOW).filter(|_| load.turn()).count();
             load.busy = 30;
-            let calm = (0..2 * WINDOW).filter(|_| load.exec_context()).count();
+            let calm = (0..2 * WINDOW).filter(|_| load.turn()).count();
             assert_eq!((burst, calm), (0, 0));
         }
     }
