@@ -41,6 +41,7 @@ mod joining;
 mod leaving;
 mod loading;
 mod local_cluster;
+mod logs_of_redis;
 mod lost_shards;
 mod memory;
 mod messages;

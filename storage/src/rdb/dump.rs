@@ -75,6 +75,10 @@ fn check_footer(payload: &[u8]) -> Result<(usize, bool), RdbError> {
         return Err(RdbError::Version(version));
     }
     let expected = u64::from_le_bytes(payload[end + 2..].try_into().expect("eight bytes"));
+    // Redis 8.8: zero means that there is no checksum. It logs the keys of an atomic slot migration that way.
+    if expected == 0 {
+        return Ok((end, is_valkey));
+    }
     let computed = crc64(0, &payload[..end + 2]);
     if expected != computed {
         return Err(RdbError::Checksum { expected, computed });

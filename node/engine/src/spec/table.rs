@@ -358,7 +358,10 @@ impl Table {
     pub fn resolve_replayed(&self, args: Args) -> Result<&'static Spec, Error> {
         match self.resolve(args) {
             Err(error) if self.by_name(args[0]).is_none() => {
-                let spec = self.declared(args[0]).ok_or(error)?;
+                // Redis 8 logs the commands of its search module with a leading underscore.
+                let is_search = args[0].get(..4).is_some_and(|head| head.eq_ignore_ascii_case(b"_FT."));
+                let name = if is_search { &args[0][1..] } else { args[0] };
+                let spec = self.declared(name).ok_or(error)?;
                 let sub = args.get(1).and_then(|name| subcommand(spec, name));
                 let spec = sub.unwrap_or(spec);
                 spec.is_arity(args.len()).then_some(spec).ok_or_else(|| Error::Arity(spec.full_name.clone()))
