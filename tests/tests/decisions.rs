@@ -99,6 +99,17 @@ fn the_successor_of_the_shard_that_decides_knows_the_decision() {
 }
 
 #[test]
+fn a_part_that_runs_below_min_in_sync_is_not_acknowledged() {
+    let nodes = cluster();
+    let [mut decider, mut other] = prepared(&nodes);
+    commit(&nodes, &mut decider);
+    nodes[1].client().ok("CONFIG SET min-in-sync 3");
+    eventually("writes are refused", || nodes[1].server.run("SET d 1").starts_with("NOREPLICAS"));
+    assert!(other.try_call(&["EXEC"]).is_err());
+    assert_eq!([value(&nodes[0], "b"), value(&nodes[1], "a")], ["70", "130"]);
+}
+
+#[test]
 fn a_snapshot_has_the_parts_that_are_prepared() {
     let nodes = cluster();
     let [mut decider, mut other] = prepared(&nodes);

@@ -137,8 +137,13 @@ fn writes_are_refused_below_min_in_sync() {
     let trio = Trio::start("in-sync", &["--min-in-sync", "2"]);
     let mut client = trio.nodes[0].client();
     assert!(is_ok(&client.call("SET k 1")));
-    trio.nodes[1].signal(libc::SIGSTOP);
-    let refusal = wait_for("a refusal", || Some(client.call("SET k 2")).filter(Value::is_error));
+    trio.nodes[1].freeze();
+    // The client is disconnected, unless the replica has been dropped already.
+    let reply = client.try_call(&["SET", "k", "2"]);
+    assert!(!reply.is_ok_and(|reply| is_ok(&reply)), "a write with one copy was acknowledged");
+    let mut client = trio.nodes[0].client();
+    assert_eq!(client.run("EXISTS k"), "1");
+    let refusal = client.call("SET k 2");
     assert_eq!(refusal, Value::Error("NOREPLICAS Not enough in-sync copies to write.".into()));
     trio.nodes[1].signal(libc::SIGCONT);
     wait_for("writes go on", || is_ok(&client.call("SET k 3")).then_some(()));

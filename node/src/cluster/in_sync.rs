@@ -66,6 +66,8 @@ pub struct InSync<E: Env> {
     added_at: Option<Epoch>,
     /// Everything may leave: this node is the whole set.
     is_open: bool,
+    /// The size of the set when it was last compared with `min-in-sync`; 0 outside a term.
+    copies: usize,
     asking: Arc<Mutex<BTreeSet<AskKey>>>,
     high_water: (Epoch, Offset),
     high_water_at: Mono,
@@ -93,6 +95,7 @@ impl<E: Env> InSync<E> {
             fed_at: Mono(0),
             added_at: None,
             is_open: false,
+            copies: 0,
             asking: Arc::default(),
             high_water: (Epoch(0), Offset(0)),
             high_water_at: Mono(0),
@@ -114,6 +117,7 @@ impl<E: Env> InSync<E> {
             // Nothing can be written here; an empty node is free to join others.
             return;
         }
+        self.enforce_minimum(shard);
         // The same process going on in another term has seen what was acknowledged; any other is told nothing (D13).
         let acknowledged = self.primary.take().map_or(Offset(0), |p| p.acknowledged());
         if acknowledged == Offset(0) {
@@ -137,6 +141,7 @@ impl<E: Env> InSync<E> {
     /// No term of ours goes on, and this node serves no more: what was not acknowledged never will be.
     pub fn end(&mut self) {
         if self.primary.take().is_some() {
+            self.copies = 0;
             self.shared.end_term();
             self.shared.state.is_short_of_copies.store(false, Ordering::Relaxed);
         }
@@ -253,6 +258,7 @@ impl<E: Env> InSync<E> {
 
     /// Lets leave what the set holds.
     fn publish(&mut self, core: &Core, shard: &Shard, primary: &Primary, is_heard: bool, now: Now) {
+        self.enforce_minimum(shard);
         let is_alone = shard.strict
             && shard.in_sync.iter().all(|m| m.node == core.id())
             && self.added_at != Some(shard.rev);
@@ -267,8 +273,22 @@ impl<E: Env> InSync<E> {
         if !self.is_open {
             self.shared.allow(reply_condition::IN_SYNC, Some(primary.acknowledged().0));
         }
-        let is_short = shard.in_sync.len() < self.shared.settings().min_in_sync;
+    }
+
+    /// Refuses writes below `min-in-sync`. Writes that have run and still wait for a dropped replica lack a copy, so they get no reply.
+    fn enforce_minimum(&mut self, shard: &Shard) {
+        let copies = shard.in_sync.len();
+        let is_short = copies < self.shared.settings().min_in_sync;
+        // In this order: a batch reads the term first, so it refuses writes or its replies are void.
         self.shared.state.is_short_of_copies.store(is_short, Ordering::Relaxed);
+        if is_short && copies < self.copies {
+            tracing::warn!(
+                copies,
+                "Fewer in-sync copies than min-in-sync: writes are refused, and clients whose replies wait for a replica are disconnected"
+            );
+            self.shared.void_held_replies();
+        }
+        self.copies = copies;
     }
 
     /// From here on replies wait; those that left did so before a replica could be added.

@@ -114,9 +114,16 @@ impl<E: Env> Shared<E> {
     /// A term has ended: what it had not acknowledged never leaves; those who wait for it are disconnected, since
     /// its outcome is not known. The caller knows that this node does not serve.
     pub fn end_term(&self) {
-        self.state.term.fetch_add(1, Ordering::SeqCst);
+        self.void_held_replies();
         self.state.is_read_gated.store(false, Ordering::SeqCst);
         self.allow(reply_condition::IN_SYNC, None);
-        self.inboxes.iter().for_each(|m| m.post(WorkerMessage::Released));
+    }
+
+    /// Disconnects the clients whose replies are held, or whose commands are running on data.
+    pub(crate) fn void_held_replies(&self) {
+        self.state.term.fetch_add(1, Ordering::SeqCst);
+        for inbox in self.inboxes.iter() {
+            inbox.post(WorkerMessage::Released);
+        }
     }
 }

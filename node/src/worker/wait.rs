@@ -39,8 +39,10 @@ impl<E: Env> Worker<E> {
         let until = if state.is_gated.load(Ordering::Acquire) { written } else { 0 };
         let released = self.released();
         let is_in_sync = self.shared.settings().durability != crate::config::Durability::Async;
-        if written > 0 && is_in_sync && state.is_replica.load(Ordering::Acquire) {
-            // Written by a term that is over: it is not known whether it holds.
+        let is_unconfirmed =
+            state.is_replica.load(Ordering::Acquire) || state.is_short_of_copies.load(Ordering::Relaxed);
+        if written > 0 && is_in_sync && is_unconfirmed {
+            // Written by a term that is over, or to too few copies: it is not known whether it holds.
             return connection.close(false);
         }
         if written > 0 {

@@ -117,7 +117,7 @@ pub(super) fn exec(
         return Ok(Outcome::Cold);
     }
     let mut transaction = session.multi.take().expect("checked above");
-    let mut later = None;
+    let (mut later, reply_start) = (None, out.len());
     if is_broken {
         out.null_array();
     } else if let Some(bytes) = lend::too_many_bytes(&transaction, &mut keys) {
@@ -145,10 +145,16 @@ pub(super) fn exec(
     if let Some(label) = transaction.label.as_ref().filter(|_| !keys.unit.is_empty()) {
         keys.unit.push(keys.db, &[b"PING", &label[..]]);
     }
+    // A held part runs because the other shards do. Below `min-in-sync` it must not be acknowledged.
+    let lacks_copies = is_held && context.status.is_short_of_copies && !keys.unit.is_empty();
     // The slots are still locked, and those who wait for their keys are served next.
     transaction.hold = None;
     conclude(context, session, &mut keys, &slots);
     transaction::unwatch(session, context.engine);
+    if lacks_copies {
+        out.truncate(reply_start);
+        return Ok(Outcome::Close);
+    }
     if let Some(queue) = later {
         context.host.run_later(&queue, session);
         return Ok(Outcome::Later);
