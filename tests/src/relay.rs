@@ -23,8 +23,20 @@ pub struct Relay {
 struct Line {
     is_cut: bool,
     is_over: bool,
+    /// See [`Relay::break_at`].
+    breaks_at: &'static [u8],
+    breaks_left: usize,
     /// Both ends of each connection since the last cut.
     sockets: Vec<Arc<TcpStream>>,
+}
+
+impl Line {
+    fn breaks(&mut self, read: &[u8]) -> bool {
+        let breaks =
+            self.breaks_left > 0 && read.windows(self.breaks_at.len()).any(|bytes| bytes == self.breaks_at);
+        self.breaks_left -= usize::from(breaks);
+        breaks
+    }
 }
 
 impl Relay {
@@ -44,6 +56,12 @@ impl Relay {
         let mut line = self.line.lock().expect("no thread panics");
         line.is_cut = true;
         line.sockets.drain(..).for_each(|socket| _ = socket.shutdown(Shutdown::Both));
+    }
+
+    /// Ends the next `count` connections on which one read has these bytes. They do not arrive.
+    pub fn break_at(&self, bytes: &'static [u8], count: usize) {
+        let mut line = self.line.lock().expect("no thread panics");
+        (line.breaks_at, line.breaks_left) = (bytes, count);
     }
 
     pub fn heal(&self) {
@@ -67,10 +85,10 @@ fn serve<'s>(
     listener: &TcpListener,
     target: u16,
     delay: Duration,
-    line: &Mutex<Line>,
+    shared: &'s Mutex<Line>,
 ) {
     for client in listener.incoming().flatten() {
-        let mut line = line.lock().expect("no thread panics");
+        let mut line = shared.lock().expect("no thread panics");
         if line.is_over {
             return;
         }
@@ -78,19 +96,28 @@ fn serve<'s>(
         if let Some(Ok(server)) = server {
             let [client, server] = [client, server].map(Arc::new);
             line.sockets.extend([client.clone(), server.clone()]);
-            pass_on(scope, client.clone(), server.clone(), delay);
-            pass_on(scope, server, client, delay);
+            pass_on(scope, client.clone(), server.clone(), delay, shared);
+            pass_on(scope, server, client, delay, shared);
         }
     }
 }
 
 /// One direction. One thread goes on reading while the other holds earlier bytes back.
-fn pass_on<'s>(scope: &'s Scope<'s, '_>, from: Arc<TcpStream>, to: Arc<TcpStream>, delay: Duration) {
+fn pass_on<'s>(
+    scope: &'s Scope<'s, '_>,
+    from: Arc<TcpStream>,
+    to: Arc<TcpStream>,
+    delay: Duration,
+    line: &'s Mutex<Line>,
+) {
     let (queue, waiting) = sync_channel(READS_MAX);
     let _ = to.set_nodelay(true);
     scope.spawn(move || {
         let mut buffer = vec![0; 64 << 10];
         while let Ok(len @ 1..) = (&*from).read(&mut buffer) {
+            if line.lock().expect("no thread panics").breaks(&buffer[..len]) {
+                break;
+            }
             if queue.send((Instant::now() + delay, buffer[..len].to_vec())).is_err() {
                 break;
             }

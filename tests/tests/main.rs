@@ -11,6 +11,7 @@ mod across_shards;
 mod addresses;
 mod audit;
 mod backup;
+mod broken_links;
 mod busy_replicas;
 mod clients;
 mod cluster_commands;

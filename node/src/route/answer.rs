@@ -71,6 +71,8 @@ pub struct Routed<E: Env> {
     pub has_used_keys: Cell<bool>,
     /// It came to `port` of a primary that is a replica by now, and must not read old values there.
     pub has_lost_primary: Cell<bool>,
+    /// The client has sent WATCH, which protects only values that were read at the primary.
+    pub(super) has_watched: Cell<bool>,
     /// It is disconnected as soon as its commands are answered.
     pub is_leaving: Cell<bool>,
     /// Links that it has used, while its user and protocol stay the same.
@@ -335,6 +337,7 @@ impl<E: Env> Default for Routed<E> {
             wait_ends: Notify::new(),
             has_used_keys: Cell::new(false),
             has_lost_primary: Cell::new(false),
+            has_watched: Cell::new(false),
             is_leaving: Cell::new(false),
             links: RefCell::default(),
             written: RefCell::default(),
@@ -365,9 +368,9 @@ impl<E: Env> Routed<E> {
     fn is_unsteady(&self, seen: Seen) -> bool {
         self.seen.get() != seen || !self.unrun.borrow().is_empty() || self.resent.get() > 0
     }
-    /// A replica's `port` does not answer its reads: it takes this node for the primary, or is to read what it has written.
+    /// A replica's `port` does not answer its reads: it takes this node for the primary, has watched keys, or is to read what it has written.
     pub fn reads_at_primary(&self) -> bool {
-        self.has_lost_primary.get() || self.last_write.get() > 0
+        self.has_lost_primary.get() || self.has_watched.get() || self.last_write.get() > 0
     }
     /// Some of its commands are not answered yet.
     pub fn is_awaiting(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The slots of a transaction, held at all their owners (F10). They are tried all at once. From the first shard that is busy on, they are
 //! taken one after the other. All routers keep one order, so rivals take turns, and no two wait for each other.
 //!
-//! With `durability in-sync` the first shard that writes decides, after the others have prepared (F12, [`engine::execute::decision`]).
+//! The first shard that writes decides, after the others have prepared (F12, [`engine::execute::decision`]).
 //!
 //! Invariant: without a decision EXEC goes to all shards in one pass, or to none, and only while each hold has half of its time left.
 
@@ -9,7 +9,6 @@ use super::answer::Heard;
 use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
 use super::link::{End, Link};
 use super::transaction::{Across, Stop};
-use crate::config::Durability;
 use crate::env::Env;
 use crate::peer::older;
 use crate::worker::Worker;
@@ -65,8 +64,7 @@ impl<'a, E: Env> Holding<'a, E> {
         // Replicas have to keep the records too.
         let keeps_records =
             |view: &ClusterView| view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER);
-        let is_decided = shared.settings().durability != Durability::Async
-            && !across.answer.is_read
+        let is_decided = !across.answer.is_read
             && links.len() > 1
             && !shared.env.lacks_rule("F12")
             && view.as_deref().is_some_and(keeps_records);

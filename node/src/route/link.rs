@@ -497,7 +497,7 @@ pub(super) fn target_of<E: Env>(shared: &Shared<E>, id: NodeId) -> io::Result<Ta
     Ok(Target::of_node(&settings, host, |is_tls| node.client_port(is_tls)))
 }
 
-/// Connects to a node, logs in as links of replication do, and greets it.
+/// Connects to a node, logs in as links of replication do, and greets it. Fails if another server has taken the node's address.
 pub async fn greet<E: Env>(
     shared: &Shared<E>,
     id: NodeId,
@@ -507,6 +507,7 @@ pub async fn greet<E: Env>(
     let login = peer::target::auth_command(&target.login);
     let mut commands = Vec::new();
     login.iter().for_each(|command| encode_command(command, &mut commands));
+    encode_command(&[&b"CLUSTER"[..], b"MYID"], &mut commands);
     greeting.iter().for_each(|(Greeting::Need(command) | Greeting::Wish(command))| {
         encode_command(command, &mut commands)
     });
@@ -515,6 +516,9 @@ pub async fn greet<E: Env>(
         connection.send(&commands).await?;
         if login.is_some() {
             connection.reply().await?;
+        }
+        if connection.reply().await?.as_text() != Some(&id.to_string()) {
+            return Err(LinkEnd::Io(io::Error::other("another node answers at its address")));
         }
         let mut has_last_wish = false;
         for command in greeting {

@@ -187,6 +187,9 @@ impl<E: Env> Worker<E> {
         if takes_reply(&mut connection.session.borrow_mut()) {
             connection.await_answer(number, self.released());
         }
+        if is_watch(spec) {
+            connection.routed().has_watched.set(true);
+        }
         let answer = self.new_answer(connection, number, to);
         Answer {
             is_read: spec.has(flag::READONLY) || is_watch(spec),

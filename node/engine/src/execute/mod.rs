@@ -302,7 +302,7 @@ fn run_resolved(
 /// Whether a router may send the command to open a link. It takes a node that does not answer these for one that has failed.
 fn opens_link(session: &Session, spec: &Spec) -> bool {
     match &*spec.full_name {
-        "auth" | "client|setname" | "cluster|route" => true,
+        "auth" | "client|setname" | "cluster|myid" | "cluster|route" => true,
         "select" => session.face == Face::Hop && !session.marks_refusals,
         _ => false,
     }

@@ -1,0 +1,59 @@
+//! The router when a connection between nodes breaks, lags or leads to another server. Of two shards the first has `b`, and the second `a`.
+
+use std::time::Duration;
+use tests::cluster_node::ClusterNode;
+use tests::relay::Relay;
+use tests::{Client, Cluster, eventually};
+
+/// Has `other` look for the client port of `node` at `port`.
+fn announce(node: &ClusterNode, port: u16, other: &ClusterNode) {
+    node.client().ok(&format!("CONFIG SET cluster-announce-port {port}"));
+    eventually("the port is known", || other.client().text("CLUSTER NODES").contains(&format!(":{port}@")));
+}
+
+#[test]
+fn rename_over_two_shards_keeps_the_value_when_a_connection_breaks() {
+    let nodes = Cluster::new().shards(2).start();
+    nodes[0].waits_for("cluster_feature_level", "7");
+    let relay = Relay::start(nodes[1].server.port, Duration::ZERO);
+    announce(&nodes[1], relay.port, &nodes[0]);
+    let router = nodes[0].open_router();
+    let mut client = Client::connect(router).unwrap();
+    client.ok("SET b the-only-copy");
+    relay.break_at(b"the-only-copy", 1);
+    // The client may be disconnected.
+    _ = client.try_call(&["RENAME", "b", "a"]);
+    eventually("the value has its new name", || {
+        Client::connect(router).unwrap().run("MGET b a") == "(nil) the-only-copy"
+    });
+}
+
+#[test]
+fn no_write_goes_to_another_cluster_at_the_address_of_a_node() {
+    let nodes = Cluster::new().shards(2).args(&["--router-hold", "300"]).start();
+    let stranger = Cluster::new().start().remove(0);
+    announce(&nodes[1], stranger.server.port, &nodes[0]);
+    let reply = Client::connect(nodes[0].open_router()).unwrap().run("SET a paid");
+    assert!(reply.starts_with("CLUSTERDOWN"), "{reply}");
+    assert_eq!(stranger.server.run("DBSIZE"), "0");
+}
+
+#[test]
+fn a_replica_that_lags_does_not_answer_reads_after_watch() {
+    let nodes = Cluster::new().replicas(1).witnesses(1).args(&["--port-face", "plain"]).start();
+    let (primary, replica) = (&nodes[0].server, &nodes[1].server);
+    nodes[0].insist("SET stock 1");
+    replica.catch_up(primary);
+    // Replication stops, and the router's links still work.
+    let relay = Relay::start(primary.port, Duration::ZERO);
+    relay.break_at(b"PSYNC", usize::MAX);
+    announce(&nodes[0], relay.port, &nodes[1]);
+    eventually("the replica goes through the relay", || {
+        replica.info("master_port") == relay.port.to_string() && primary.info("connected_slaves") == "0"
+    });
+    nodes[0].insist("SET stock 2");
+    let mut client = replica.client();
+    assert_eq!(client.run("GET stock"), "1");
+    client.send_raw(b"WATCH stock\r\nGET stock\r\n").unwrap();
+    assert_eq!([client.receive_text(), client.receive_text()], ["OK", "2"]);
+}
