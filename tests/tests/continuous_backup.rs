@@ -474,6 +474,27 @@ fn a_promoted_replica_goes_on_without_a_gap() {
 }
 
 #[test]
+fn a_promoted_replica_without_the_key_writes_nothing_into_an_encrypted_backup() {
+    let place = Place::new();
+    let key = ["--backup-key-file", &place.path("key")];
+    std::fs::write(key[1], "ab".repeat(32)).unwrap();
+    let (mut primary, mut replica) = (sending(&place, &key), Server::shoal(&place.args(&[])));
+    replica.replicate(&primary);
+    eventually("the replica has its primary's id", || {
+        std::fs::read(replica.dir.join("backup-id")).ok() == std::fs::read(primary.dir.join("backup-id")).ok()
+    });
+    primary.kill();
+    let objects = place.objects("v1");
+    run_all(replica.client(), &["REPLICAOF NO ONE", "SET card secret", "SAVE"]);
+    eventually("it names the remedy", || replica.info("backup_last_error").contains("Set backup-key-file"));
+    assert_eq!((replica.info("backup_state"), place.objects("v1")), ("failing".into(), objects));
+    replica.kill();
+    replica.restart(&place.args(&key));
+    place.reaches(replica.client(), &["--key-file", key[1]]);
+    assert_eq!(place.restored(&key).run("GET card"), "secret");
+}
+
+#[test]
 fn values_on_flash_are_saved_and_restored() {
     let (place, small) =
         (Place::new(), ["--cold-dir", "cold", "--maxmemory", "24mb", "--enable-debug-command", "yes"]);

@@ -17,7 +17,7 @@ use storage::disk::write_atomic;
 const ID_FILE: &str = "backup-id";
 /// Names the place to which another process with this node's id writes. This node never does then, also while that one is down.
 pub const COPY_FILE: &str = "backup-copy";
-/// A log whose newest stamp is older than this, and three intervals, has no writer. Choice: far above the skew of clocks.
+/// A log whose newest stamp is older than this, and three intervals, is listed again without a wait. Choice: far above the skew of clocks.
 const STILL: Duration = Duration::from_secs(60);
 
 /// What this process knows of itself.
@@ -126,7 +126,8 @@ pub async fn claim<E: Env>(place: &Place<E>, id: OwnerId, mut inherits: bool) ->
     }
 }
 
-/// Whether another process writes logs below `prefix`, which had these objects a moment ago. It takes three intervals to know.
+/// Whether another process has written logs below `prefix` since the listing `known`, however old that is. It may take three intervals
+/// to know.
 pub async fn is_written<E: Env>(
     place: &Place<E>,
     prefix: &str,
@@ -144,10 +145,9 @@ pub async fn is_written<E: Env>(
         .max();
     let seen = Duration::from_millis(before.map_or(0, |before| newest.stamp - before)).min(STILL / 3);
     let time = (3 * interval.max(seen)).max(Duration::from_secs(1));
-    if (place.env.now().wall.0 as u64).saturating_sub(newest.stamp) > (time + STILL).as_millis() as u64 {
-        return Ok(false);
+    if (place.env.now().wall.0 as u64).saturating_sub(newest.stamp) <= (time + STILL).as_millis() as u64 {
+        tokio::time::sleep(time).await;
     }
-    tokio::time::sleep(time).await;
     let now = place.names(prefix).await?;
     let mut new =
         Vec::from_iter(now.iter().filter(is_log).filter(|log| !logs.contains(log)).map(|log| log.term));

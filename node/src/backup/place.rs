@@ -3,8 +3,8 @@
 use crate::env::Env;
 use crate::env::store::Access;
 use backup::catalogue::Catalogue;
-use backup::name::{self, Name, Owner};
-use backup::object::Keys;
+use backup::name::{self, Home, Kind, Name, Owner};
+use backup::object::{self, Keys};
 use backup::plan::Backup;
 use backup::slots::SlotTable;
 use backup::store::Store;
@@ -108,6 +108,31 @@ impl<E: Env> Place<E> {
         }
     }
 
+    /// Fails if this node has no key, and the last writer of the shard had one. A new shard goes by the other shards.
+    pub async fn check_encryption(&self, home: Home) -> Result<()> {
+        if !self.keys.is_empty() {
+            return Ok(());
+        }
+        let mut names = self.names(&format!("{home}term/")).await?;
+        // The object of a term may be old enough for the store to have archived it.
+        names.extend(self.names(&format!("{home}base/")).await?);
+        if names.is_empty() {
+            names = self.names(name::ROOT).await?;
+        }
+        names.retain(|name| matches!(name.kind, Kind::Begin(_) | Kind::BaseEnd { .. }));
+        let Some(newest) = names.into_iter().max_by_key(|name| (name.home.number, name.stamp)) else {
+            return Ok(());
+        };
+        let bytes = self.call(move |store| store.get(&newest.to_string())).await;
+        if object::is_encrypted(&bytes.map_err(|error| failed(&format!("{newest} cannot be read"), &error))?)
+        {
+            return Err(Error::Local(
+                "The backup is encrypted, and this node has no key. Set backup-key-file, or give it another backup-to".into(),
+            ));
+        }
+        Ok(())
+    }
+
     /// The content of an object, checked.
     pub async fn read(&self, name: Name) -> Result<Vec<u8>> {
         let (keys, name) = (self.keys.clone(), name.to_string());
@@ -173,7 +198,7 @@ fn failed(what: &str, error: &io::Error) -> Error {
 mod tests {
     use super::*;
     use crate::env::Real;
-    use backup::name::{Home, Kind, SINGLE, Term};
+    use backup::name::{SINGLE, Term};
     use std::sync::Mutex;
 
     /// Each listing gives the next of these. No object can be read.
@@ -196,9 +221,26 @@ mod tests {
         }
     }
 
-    async fn survey(listings: Vec<Vec<Kind>>) -> Result<Backup> {
+    fn place_with(listings: Vec<Vec<Kind>>) -> Place<Real> {
         let (env, store) = (Real::new(Arc::new(storage::MemDisk::new())), Listings(listings.into()));
-        Place { env, store: Arc::new(store), keys: Arc::default(), may_be_missing: false }.survey().await
+        Place { env, store: Arc::new(store), keys: Arc::default(), may_be_missing: false }
+    }
+
+    async fn survey(listings: Vec<Vec<Kind>>) -> Result<Backup> {
+        place_with(listings).survey().await
+    }
+
+    #[tokio::test]
+    async fn a_writer_is_noticed_however_old_the_first_listing_is() {
+        let logs = [0, 1, 2].map(|from| Kind::Log { from, to: from + 1, has_flush: false });
+        let place = place_with(vec![logs[..1].to_vec(), logs[..1].to_vec(), logs.to_vec()]);
+        // Its stamps are of 1970.
+        let known = place.names(name::ROOT).await.unwrap();
+        for has_grown in [false, true] {
+            let is_written =
+                crate::backup::owner::is_written(&place, name::ROOT, &known, std::time::Duration::ZERO);
+            assert_eq!(is_written.await.unwrap(), has_grown);
+        }
     }
 
     #[tokio::test]

@@ -216,6 +216,7 @@ impl<E: Env> Sender<'_, E> {
                 }
             }
         }
+        self.insist("open", async || target.place.check_encryption(target.home).await).await;
         identity.proven = proven;
         let fork = parent.map(|parent| Fork { parent: parent.term, offset: parent.offset });
         let stamp = if fork.is_some() { begun } else { shared.feed.stamp() + 1 };

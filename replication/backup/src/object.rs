@@ -44,6 +44,12 @@ impl Keys {
         }
     }
 
+    /// Whether objects are written without encryption.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// `salt` is random.
     pub fn seal(&self, name: &str, content: &[u8], salt: [u8; 16]) -> Vec<u8> {
         assert!(content.len() <= CONTENT_BYTES_MAX, "a reader would refuse it");
@@ -100,6 +106,12 @@ impl Keys {
         let key = self.0.iter().find(|key| id_of(key) == id);
         key.ok_or_else(|| Error::Damaged(format!("{name} is encrypted{why}")))
     }
+}
+
+/// Whether the head of an object says that it is encrypted.
+#[doc(hidden)]
+pub fn is_encrypted(object: &[u8]) -> bool {
+    matches!(object.strip_prefix(MAGIC), Some([_version, 1, ..]))
 }
 
 pub(crate) fn damaged(name: impl std::fmt::Display) -> Error {
