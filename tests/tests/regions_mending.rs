@@ -244,3 +244,22 @@ fn what_has_expired_in_an_old_file_stays_where_it_was_prolonged() {
     all_come_to(&[&us, &eu], "HMGET h f g", "new w");
     all_come_to(&[&us, &eu], "GET k", "new");
 }
+
+#[test]
+fn a_key_that_was_prolonged_while_a_region_was_down_outlives_its_snapshot() {
+    let [eu, mut us] = regions::start(&[]);
+    write(&eu, &["HSET session user 7", "SET clock 1"]);
+    settle(&[&eu], 1);
+    rest(&[&eu, &us]);
+    tool(&eu, &["pause", "us"]);
+    tool(&us, &["pause", "eu"]);
+    write(&us, &["DEBUG SET-ACTIVE-EXPIRE 0", "PEXPIRE session 300"]);
+    us.shut_down("SAVE");
+    write(&eu, &["EXPIRE session 9000", "PEXPIRE clock 300"]);
+    eventually("the old time has passed", || eu.run("EXISTS clock") == "0");
+    us.start_again();
+    assert_eq!(us.info("rdb_last_load_keys_expired"), "0");
+    tool(&eu, &["resume", "us"]);
+    tool(&us, &["resume", "eu"]);
+    all_come_to(&[&us, &eu], "HGET session user", "7");
+}

@@ -517,14 +517,13 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
     }
     if !matches!(found, Some(Found::Set(_))) {
         thin_base::check_unclaimed(shared)?;
-        let rule = LoadRule { skips_expired: true, may_replace: false, is_exclusive: false };
         let failed = |error| {
             if !matches!(error, LoadError::Ended) {
                 tracing::warn!("The RDB file {} cannot be loaded", shared.settings().dbfilename);
             }
             fatal(&error)
         };
-        if let Some(loaded) = load_rdb(shared, rule).map_err(failed)? {
+        if let Some(loaded) = load_rdb_at_start(shared).map_err(failed)? {
             note(shared, &loaded);
             if let (Some(replid), Some(offset), false) = (loaded.replid, loaded.offset, loaded.is_log_base) {
                 shared.replication.recover(&shared.feed, replid, Offset(offset));
@@ -537,6 +536,21 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
         }
     }
     Ok(found)
+}
+
+/// A region keeps its expired keys for ordinary expiry, which records them: another region may have extended their time to live.
+/// Only the end of a file shows that it is a region's, so it is loaded again if keys were left out.
+fn load_rdb_at_start<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Loaded>, LoadError> {
+    let rule = LoadRule { skips_expired: true, may_replace: false, is_exclusive: false };
+    let loaded = load_rdb(shared, rule)?;
+    if !shared.regions.data.has_ledgers() || loaded.as_ref().is_none_or(|loaded| loaded.expired == 0) {
+        return Ok(loaded);
+    }
+    tracing::info!("The RDB file belongs to a region, so it is loaded again with its expired keys");
+    let closed = shared.close_gate();
+    clear(shared);
+    drop(closed);
+    load_rdb(shared, LoadRule { skips_expired: false, ..rule })
 }
 
 /// Whether [`load`] would find anything.

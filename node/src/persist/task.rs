@@ -542,7 +542,8 @@ impl<E: Env> Persist<E> {
     async fn reload(&mut self, pending_reply: PendingReply<E::Socket>, source: ReloadSource) {
         match source {
             ReloadSource::Snapshot { is_saved, is_flushed, may_replace } => {
-                let rule = LoadRule { skips_expired: true, may_replace, is_exclusive: true };
+                let skips_expired = !self.shared.regions.data.is_on();
+                let rule = LoadRule { skips_expired, may_replace, is_exclusive: true };
                 self.reload_snapshot(pending_reply, is_saved, is_flushed, rule).await;
             }
             ReloadSource::Log => self.reload_log(pending_reply).await,
