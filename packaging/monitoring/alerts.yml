@@ -380,8 +380,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.shoal_cluster }} keeps {{ $value | humanize1024 }}B for other regions"
           description: >-
-            That grows until they are back, and maxmemory does not limit it. At region-ledger-max it is dropped, and their slots
-            are filled again later. Mend the link, or give up a lost region with shoal-cli region forget.
+            That grows until they are back, and maxmemory does not limit it. At region-ledger-max writes are refused.
+            Mend the link, or give up a lost region with shoal-cli region forget.
 
       - alert: ShoalRegionClockAhead
         expr: shoal_region_clock_ahead_ms{job="shoal"} > 1000

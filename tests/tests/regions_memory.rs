@@ -1,8 +1,10 @@
 //! Memory of regions: a small one evicts for itself alone, and none keeps more than its limit for one that is away.
 
 use crate::regions_mending::{all_come_to, write};
+use crate::versions::earlier_release;
 use tests::regions::{self, apart, rest, settle, status, tool};
-use tests::{Server, eventually};
+use tests::server::shoal_binary;
+use tests::{Client, Cluster, Server, eventually};
 
 fn fill(server: &Server, prefix: &str, keys: usize, value_bytes: usize) {
     let mut client = server.client();
@@ -48,9 +50,86 @@ fn regions_with_the_same_room_evict_for_each_other() {
     assert!(eu.run("DBSIZE").parse::<usize>().unwrap() < 170);
 }
 
+fn wait_for_refusal(server: &Server) {
+    eventually("writes are refused", || server.client().call("DEL nothing").is_error());
+    let error = server.run("SET refused 1");
+    assert!(error.starts_with("OOM") && error.contains("REGION FORGET"), "{error}");
+}
+
 #[test]
+fn regions_at_the_limit_refuse_writes_and_lose_none() {
+    let [eu, us] = regions::start(&[]);
+    write(&eu, &["MSET changed old gone 1"]);
+    settle(&[&eu], 1);
+    apart([&eu, &us], || {
+        write(&eu, &["INCR count", "CONFIG SET region-ledger-max 1"]);
+        write(&us, &["INCR count", "SET changed new", "DEL gone", "CONFIG SET region-ledger-max 1"]);
+        wait_for_refusal(&eu);
+        wait_for_refusal(&us);
+        assert_eq!(us.run("GET changed"), "new");
+    });
+    all_come_to(&[&eu, &us], "MGET count changed gone refused", "2 new (nil) (nil)");
+    all_come_to(&[&eu, &us], "SET later 1", "OK");
+}
+
+#[test]
+fn a_region_that_has_lost_its_data_and_reached_the_limit_empties_no_other() {
+    let [eu, mut us] = regions::start(&[]);
+    write(&eu, &["SET {k}account 1"]);
+    settle(&[&eu], 1);
+    rest(&[&eu, &us]);
+    us.kill();
+    eu.freeze();
+    us.start_again();
+    write(&us, &["SET {k}session 1", "CONFIG SET region-ledger-max 1"]);
+    wait_for_refusal(&us);
+    eu.signal(libc::SIGCONT);
+    all_come_to(&[&us, &eu], "MGET {k}account {k}session", "1 1");
+}
+
+#[test]
+fn each_remedy_that_the_error_names_ends_the_refusal() {
+    let [eu, mut us] = regions::start(&[]);
+    us.kill();
+    write(&eu, &["SET kept 1"]);
+    for remedy in ["CONFIG SET region-ledger-max 1gb", "REGION FORGET us"] {
+        write(&eu, &["CONFIG SET region-ledger-max 1"]);
+        wait_for_refusal(&eu);
+        write(&eu, &[remedy]);
+        eventually(remedy, || eu.run("SET later 1") == "OK");
+    }
+}
+
+#[test]
+fn a_write_over_several_shards_is_refused_at_the_limit_too() {
+    let (eu, mut us) = (Cluster::new().shards(2).start(), Server::shoal(&["--save", ""]));
+    regions::unite(&[&eu[0].server, &us]);
+    us.kill();
+    let mut client = Client::connect(eu[0].open_router()).unwrap();
+    client.ok("MSET a 1 b 2");
+    eu[1].client().ok("CONFIG SET region-ledger-max 1");
+    eventually("writes are refused", || client.run("SET a 1").starts_with("OOM"));
+    for line in ["RENAME b a", "EVAL redis.call('incr','b');redis.call('incr','a') 2 a b"] {
+        assert!(client.run(line).contains("region-ledger-max"), "{line}");
+    }
+    assert_eq!(client.run("MGET a b"), "1 2");
+}
+
+/// Regions of release 0.3.0, which drops changes at the limit.
+fn start_dropping<const N: usize>(args: &[&str]) -> [Server; N] {
+    let all = [(); N].map(|()| Server::start_binary(&earlier_release(), &[&["--save", ""], args].concat()));
+    regions::unite(&all.each_ref());
+    all
+}
+
+fn start_upgraded(server: &mut Server) {
+    server.restart_as(shoal_binary(), &["--appendonly", "yes"]);
+}
+
+#[test]
+#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
 fn what_is_kept_for_a_region_that_is_away_is_dropped_at_the_limit_and_both_keep_their_writes() {
-    let mut all = regions::start::<3>(&["--region-ledger-max", "100kb", "--appendonly", "yes"]);
+    let mut all = start_dropping::<3>(&["--region-ledger-max", "100kb", "--appendonly", "yes"]);
     write(&all[0], &["INCRBY count 1", "MSET old 1 gone 1", "SADD set a"]);
     settle(&[&all[0]], 2);
     ["eu", "us"].into_iter().for_each(|name| _ = tool(&all[2], &["pause", name]));
@@ -64,8 +143,10 @@ fn what_is_kept_for_a_region_that_is_away_is_dropped_at_the_limit_and_both_keep_
     assert!(number(&all[0], "slots_to_refill") > 1000);
     eventually("the log says so", || all[0].log().contains("Region asia is away"));
     all[0].kill();
-    all[0].start_again();
-    all[2].start_again();
+    all[1].kill();
+    for server in &mut all {
+        start_upgraded(server);
+    }
     ["eu", "us"].into_iter().for_each(|name| _ = tool(&all[2], &["resume", name]));
     all_come_to(&all.each_ref(), "MGET count old gone", "111 2 (nil)");
     all_come_to(&all.each_ref(), "SORT set ALPHA", "a b c");
@@ -75,15 +156,24 @@ fn what_is_kept_for_a_region_that_is_away_is_dropped_at_the_limit_and_both_keep_
 }
 
 #[test]
+#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
 fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_both() {
-    let [eu, us] = regions::start(&["--region-ledger-max", "1"]);
+    let [mut eu, mut us] = start_dropping(&["--region-ledger-max", "1", "--appendonly", "yes"]);
     write(&eu, &["HSET shared old 1"]);
     settle(&[&eu], 1);
-    apart([&eu, &us], || {
-        write(&eu, &["HSET shared eu 1", "SET only-eu 1"]);
-        write(&us, &["HSET shared us 1", "SET only-us 1 EX 900"]);
-        rest(&[&eu, &us]);
-    });
+    tool(&eu, &["pause", "us"]);
+    tool(&us, &["pause", "eu"]);
+    write(&eu, &["HSET shared eu 1", "SET only-eu 1"]);
+    write(&us, &["HSET shared us 1", "SET only-us 1 EX 900"]);
+    rest(&[&eu, &us]);
+    for server in [&mut eu, &mut us] {
+        // No reply waits for the record of the drop, so a killed server's log may lack it.
+        server.shut_down("");
+        start_upgraded(server);
+        assert_eq!(number(server, "slots_to_refill"), 2);
+    }
+    tool(&eu, &["resume", "us"]);
+    tool(&us, &["resume", "eu"]);
     all_come_to(&[&eu, &us], "HMGET shared old eu us", "1 1 1");
     all_come_to(&[&eu, &us], "MGET only-eu only-us", "1 1");
     assert_ne!(eu.run("TTL only-us"), "-1");
@@ -91,8 +181,9 @@ fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_bot
 }
 
 #[test]
+#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
 fn a_small_region_does_not_make_a_large_one_that_returns_lose_its_keys() {
-    let mut all = regions::start::<3>(&["--region-ledger-max", "1", "--appendonly", "yes"]);
+    let mut all = start_dropping::<3>(&["--region-ledger-max", "1", "--appendonly", "yes"]);
     write(&all[0], &["SET {k}cold 1"]);
     settle(&[&all[0]], 2);
     rest(&all.each_ref());
@@ -103,7 +194,10 @@ fn a_small_region_does_not_make_a_large_one_that_returns_lose_its_keys() {
     write(&all[1], &["SET {k}new 1"]);
     eventually("both drop the change", || all[..2].iter().all(|own| number(own, "slots_to_refill") > 0));
     rest(&[&all[0], &all[1]]);
-    all[2].start_again();
+    all[1].kill();
+    for server in &mut all[1..] {
+        start_upgraded(server);
+    }
     all_come_to(&[&all[2]], "MGET {k}cold {k}new", "1 1");
 }
 

@@ -30,7 +30,7 @@ fn version_of(program: &Path) -> String {
     cli::succeeds(command)
 }
 
-fn earlier_release() -> PathBuf {
+pub fn earlier_release() -> PathBuf {
     std::env::var_os("SHOAL_BEFORE").expect("SHOAL_BEFORE names a server").into()
 }
 

@@ -59,6 +59,9 @@ pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'sta
             ("writes", LACKS_REPLICAS)
         }
         () if is_behind => ("writes", IS_BEHIND),
+        () if shared.regions.data.is_ledger_full.load(std::sync::atomic::Ordering::Relaxed) => {
+            ("writes", "the changes kept for an unreachable region exceed region-ledger-max")
+        }
         () if is_full(shared) => ("writes", IS_FULL),
         () => return None,
     })

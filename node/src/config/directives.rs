@@ -1644,7 +1644,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Memory(0, u64::MAX),
         "0",
         Any,
-        "Memory limit for the changes that are kept for an unreachable region. Above it they are dropped, and that region is synced again later; 0: half of the RAM that maxmemory leaves, or a quarter of the RAM without maxmemory.",
+        "Memory limit for the changes that are kept for an unreachable region. Above it writes are refused; 0: half of the RAM that maxmemory leaves, or a quarter of the RAM without maxmemory.",
     ),
     d("region-password", Secret, "", Any, "Password that other regions ask for."),
     d(

@@ -199,7 +199,7 @@ pub(super) fn silent<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionS
 }
 
 /// `region-ledger-max` in bytes. Without one it is half of the memory that `maxmemory` leaves of what the process may use, or else a quarter of
-/// that. It is high because a region that has lapsed cannot merge its writes exactly.
+/// that. It is high because writes are refused above it.
 pub fn ledger_limit<E: Env>(shared: &Shared<E>) -> u64 {
     let (settings, process_bytes) = (shared.settings(), shared.process.get(&shared.env).limit_bytes);
     match (settings.regions.ledger_bytes_max, settings.engine.maxmemory) {

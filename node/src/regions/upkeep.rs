@@ -236,7 +236,7 @@ impl<E: Env> Upkeep<E> {
 
     /// Has the slots forget that hear of no batch: after a change of the regions, or when there was too much at once.
     async fn tidy(&mut self, registry: &Registry) {
-        let (is_full, recalls) = (self.limit.is_passed, std::mem::take(&mut self.recalls));
+        let recalls = std::mem::take(&mut self.recalls);
         let recall_parts = if recalls { RECALL_PARTS + 1 - self.recalled_parts } else { 0 };
         let Upkeep { shared, gate, untidy, .. } = self;
         let regions = &shared.regions.data;
@@ -253,7 +253,7 @@ impl<E: Env> Upkeep<E> {
         for slots in Vec::from_iter(untidy.iter()).chunks(SLOTS_PER_TURN) {
             let inside = gate.enter_wait();
             let away = limit::away(shared, registry);
-            let chores = Chores { now, may_write_sums, stamp_limit, away, is_full, recall_parts };
+            let chores = Chores { now, may_write_sums, stamp_limit, away, is_full: false, recall_parts };
             if !is_serving(shared) || shared.state.holds_writes() || own_slots(shared) != own {
                 return;
             }

@@ -134,7 +134,7 @@ pub(super) fn run(
         }
         (b"JUDGE", calls) => lend::judge(context, session, calls)?,
         (b"TERMS", []) => {
-            return Ok(if lend::terms(context, session, spec, out) {
+            return Ok(if lend::terms(context, session, out) {
                 Outcome::Done
             } else {
                 Outcome::again_later()

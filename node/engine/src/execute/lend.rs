@@ -118,7 +118,7 @@ fn admit_type(keyspace: &Keyspace, spec: &Spec, args: Args) -> Result<(), Error>
 
 /// `TERMS` answers what a run on copies has to know of this node: the time of the hold, `notify-keyspace-events`, whether JUDGE can refuse
 /// anything, why it takes no writes, and why none that need memory. False: room is being made, so the router is to wait.
-pub(super) fn terms(context: &mut ExecContext, session: &Session, spec: &Spec, out: &mut Reply) -> bool {
+pub(super) fn terms(context: &mut ExecContext, session: &Session, out: &mut Reply) -> bool {
     let room = evict::make_room(context);
     if room.is_err() && context.status.is_room_coming {
         return false;
@@ -127,7 +127,9 @@ pub(super) fn terms(context: &mut ExecContext, session: &Session, spec: &Spec, o
     out.int(session.multi.as_ref().map_or(0, |multi| multi.held_at_ms));
     out.int(context.settings.notify_keyspace_events.into());
     out.int((!session.is_free() || !context.settings.region_homes.is_empty()).into());
-    for verdict in [admission::may_write(context, spec), room] {
+    // The writes are a client's. CLUSTER HOP itself is an admin command, which no region refuses.
+    let exec = context.engine.table.declared(b"exec").expect("EXEC is declared");
+    for verdict in [admission::may_write(context, exec), room] {
         match verdict {
             Ok(()) => out.null(),
             Err(error) => out.bulk(error.to_string().as_bytes()),

@@ -5,6 +5,11 @@ use crate::execute::admission::route;
 use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Settings, Spec};
 use regions::Phase;
+use std::sync::atomic::Ordering::Relaxed;
+
+const LEDGER_FULL: Error = Error::text(
+    "OOM command not allowed when the changes kept for an unreachable region exceed 'region-ledger-max'. Bring that region back, raise region-ledger-max, or remove the region with REGION FORGET.",
+);
 
 pub const NO_REGION: Error = Error::text("ERR This node belongs to no region");
 pub const ONE_DATABASE: Error = Error::text("ERR With regions there is one database");
@@ -45,14 +50,16 @@ pub(crate) fn admit(context: &ExecContext, session: &Session, spec: &Spec, args:
     Err(Error::Text(format!("TRYAGAIN This slot is still being filled from region {source}").into()))
 }
 
-/// Refuses a write that no other region would get.
+/// Refuses a write that no other region would get, or that cannot be kept for one.
 #[cold]
 pub(crate) fn admit_write(context: &ExecContext, spec: &Spec) -> Result<(), Error> {
-    let regions = context.engine.feed.regions().filter(|regions| !regions.takes_writes());
-    let Some(registry) = regions.filter(|_| !spec.has(flag::ADMIN)).and_then(|regions| regions.registry())
-    else {
+    let Some(regions) = context.engine.feed.regions().filter(|_| !spec.has(flag::ADMIN)) else {
         return Ok(());
     };
+    if regions.takes_writes() {
+        return if regions.is_ledger_full.load(Relaxed) { Err(LEDGER_FULL) } else { Ok(()) };
+    }
+    let Some(registry) = regions.registry() else { return Ok(()) };
     let name = &registry.own().name;
     Err(Error::Text(match registry.phase {
         _ if registry.is_copy() => format!("ERR This is a copy of region {name}, and takes no writes. REGION DETACH makes it a plain server with its data"),

@@ -39,6 +39,9 @@ pub struct Regions {
     /// Some region has not been heard of for long.
     #[doc(hidden)]
     pub is_cut_off: AtomicBool,
+    /// The changes that are kept for an unreachable region exceed `region-ledger-max`, so writes are refused.
+    #[doc(hidden)]
+    pub is_ledger_full: AtomicBool,
     pub conflicts: AtomicU64,
     pub type_conflicts: AtomicU64,
     pub revived: AtomicU64,
@@ -176,7 +179,9 @@ impl Regions {
     /// Whether some commands of clients are refused.
     #[inline]
     pub fn is_closed(&self) -> bool {
-        self.members.load(Relaxed) & (FILLING | TAKES_NO_WRITES) != 0 || self.losses.has_closed()
+        self.members.load(Relaxed) & (FILLING | TAKES_NO_WRITES) != 0
+            || self.losses.has_closed()
+            || self.is_ledger_full.load(Relaxed)
     }
     pub(super) fn takes_batches(&self) -> bool {
         self.members.load(Relaxed) & TAKES_NO_BATCHES == 0

@@ -156,12 +156,7 @@ impl Admin<'_> {
             operator.wait_for_info("regions", "region_ledger_unsettled", "0").await?;
             operator.wait_for_info("regions", "region_state", "online").await?;
             // No crash or failover makes a region lose what it has sent (R6).
-            if !self
-                .plan
-                .faults
-                .iter()
-                .any(|(_, fault)| matches!(fault, Fault::Restore { .. } | Fault::Away(_)))
-            {
+            if !self.plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::Restore { .. })) {
                 operator.wait_for_info("regions", "region_slots_refilled", "0").await?;
             }
             if self.plan.everything.is_some() {
