@@ -127,13 +127,17 @@ impl fmt::Display for SlotRange {
     }
 }
 
-#[inline]
+#[inline(always)] // without a tag the call costs as much as the search
 fn hash_tag(key: &[u8]) -> &[u8] {
     // Most keys are short and have none: three instructions per eight bytes beat a call.
     const SHORT: usize = 64;
     if key.len() <= SHORT && !has_open_brace(key) {
         return key;
     }
+    find_hash_tag(key)
+}
+
+fn find_hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     match memchr::memchr(b'}', &key[open + 1..]) {
         Some(0) | None => key,
@@ -142,25 +146,17 @@ fn hash_tag(key: &[u8]) -> &[u8] {
 }
 
 /// Whether any byte is `{`.
-#[inline]
+#[inline(always)]
 fn has_open_brace(bytes: &[u8]) -> bool {
     const ONES: u64 = 0x0101_0101_0101_0101;
-    let (chunks, rest) = bytes.as_chunks::<8>();
-    let mut found = 0;
-    let high_if_any = |chunk: &[u8; 8]| {
-        let x = u64::from_ne_bytes(*chunk) ^ (ONES * b'{' as u64);
-        x.wrapping_sub(ONES) & !x
+    let is_in = |word: u64| {
+        let x = word ^ (ONES * b'{' as u64);
+        x.wrapping_sub(ONES) & !x & (ONES << 7) != 0
     };
-    for chunk in chunks {
-        found |= high_if_any(chunk);
-    }
-    match bytes.last_chunk() {
-        // Overlaps with the chunk before.
-        Some(last) if !rest.is_empty() => found |= high_if_any(last),
-        Some(_) => {}
-        None => found = high_if_any(&short_word(rest).to_le_bytes()),
-    }
-    found & (ONES << 7) != 0
+    let Some(last) = bytes.last_chunk() else { return is_in(short_word(bytes)) };
+    // The last eight bytes may overlap with the chunk before them.
+    let (chunks, _) = bytes[..bytes.len() - 1].as_chunks();
+    is_in(u64::from_ne_bytes(*last)) || chunks.iter().any(|chunk| is_in(u64::from_ne_bytes(*chunk)))
 }
 
 /// CRC16 with polynomial 0x1021, initial value 0. Eight bytes a step: measured 3.4 ns against 14.4 for 16 bytes.

@@ -186,8 +186,12 @@ impl<E: Env> Batch<E> {
         // Alone, a command of one key waits for its memory one way or the other.
         if items.len() > 1 || keys.len() > 1 {
             keyspace.prefetch(db, keys);
-            let mut elements: ArrayVec<ElementAhead<'_>, BATCH_MAX> =
-                items.iter().filter_map(|item| self.element(item)).collect();
+            let mut elements = ArrayVec::<ElementAhead<'_>, BATCH_MAX>::new();
+            for item in items {
+                if let Some(element) = self.element(item) {
+                    elements.push(element);
+                }
+            }
             if !elements.is_empty() {
                 keyspace.prefetch_elements(db, &mut elements);
             }

@@ -160,7 +160,7 @@ pub fn parse_request(
 
 /// The usual command, all of it there: at most 99 arguments of at most 99 bytes, or at most ten of at most 9,999. `None`, and `args`
 /// as it was, for anything else, which is not said to be wrong.
-#[inline]
+#[inline(always)] // the call costs a sixth of its instructions
 pub fn short_command(buf: &[u8], at: usize, args: &mut Vec<Span>) -> Option<usize> {
     let (count, mut pos) = short_length(buf, at, b'*')?;
     let first = args.len();
@@ -218,18 +218,15 @@ fn short_length(buf: &[u8], at: usize, kind: u8) -> Option<(usize, usize)> {
 /// As [`short_length`] of the eight bytes at `at`, the first one lowest.
 #[inline]
 fn short_length_of(word: u64, at: usize, kind: u8) -> Option<(usize, usize)> {
-    const CRLF: u64 = u16::from_le_bytes(*b"\r\n") as u64;
-    let tens = (word >> 8 & 0xFF).wrapping_sub(b'0' as u64);
-    let ones = (word >> 16 & 0xFF).wrapping_sub(b'0' as u64);
-    if word & 0xFF != kind as u64 || tens > 9 {
-        None
-    } else if word >> 16 & 0xFFFF == CRLF {
-        Some((tens as usize, at + 4))
-    } else if tens > 0 && ones <= 9 && word >> 24 & 0xFFFF == CRLF {
-        Some((tens as usize * 10 + ones as usize, at + 5))
-    } else {
-        None
+    // XOR with a line of zeros leaves the values of the digits, and zero in the other bytes.
+    let digit = (word as u32 ^ u32::from_le_bytes([kind, b'0', b'\r', b'\n'])).rotate_right(8);
+    if digit <= 9 {
+        return Some((digit as usize, at + 4));
     }
+    let digits = word ^ u64::from_le_bytes([kind, b'0', b'0', b'\r', b'\n', 0, 0, 0]);
+    let (tens, ones) = (digits >> 8 & 0xFF, digits >> 16 & 0xFF);
+    let is_length = digits & 0xFF_FF00_00FF == 0 && (1..=9).contains(&tens) && ones <= 9;
+    is_length.then_some(((tens * 10 + ones) as usize, at + 5))
 }
 
 fn multibulk_length(buf: &[u8], at: usize, limits: &Limits) -> Result<Option<(i64, usize)>, ProtocolError> {
@@ -567,6 +564,17 @@ mod tests {
         assert_eq!(refuse(b"*1\r\n$2000000000\r\n"), "Protocol error: invalid bulk length");
         assert_eq!(refuse(b"set \"a\r\n"), "Protocol error: unbalanced quotes in request");
         assert_eq!(refuse(&vec![b'a'; 70_000]), "Protocol error: too big inline request");
+    }
+
+    #[test]
+    fn a_length_is_read_alike_by_words_and_by_bytes() {
+        for line in [*b"$7\r\nabcd", *b"$42\r\nabc"] {
+            for (at, byte) in (0..8).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+                let mut line = line;
+                line[at] = byte;
+                assert_eq!(short_length(&line, 0, b'$'), short_length(&line[..5], 0, b'$'), "{line:?}");
+            }
+        }
     }
 
     #[test]
