@@ -9,6 +9,7 @@ use crate::config::{Config, NodeSettings};
 use crate::env::Env;
 use crate::env::job_threads::JobThreads;
 use crate::env::pool::Pool;
+use crate::env::task::spawn_local;
 use crate::mirror::state::MirrorState;
 use crate::persist::state::{HowToEnd, PersistHandle, PersistRequest};
 use crate::persist::{self, Persist};
@@ -149,10 +150,10 @@ pub async fn run_until<E: Env>(
             .try_spawn_thread(&format!("worker-{index}"), Box::new(main))
             .map_err(|refused| refused.to_string())?;
     }
-    tokio::task::spawn_local(cron(shared.clone()));
-    tokio::task::spawn_local(listening.run());
-    tokio::task::spawn_local(sample(shared.clone()));
-    tokio::task::spawn_local(obey(shared.clone(), signals));
+    spawn_local(cron(shared.clone()));
+    spawn_local(listening.run());
+    spawn_local(sample(shared.clone()));
+    spawn_local(obey(shared.clone(), signals));
     let result = serve(&shared, persist_inbox, control_inbox).await;
     shared.inboxes.iter().for_each(|m| m.post(WorkerMessage::Stop));
     shared.http.stop();
@@ -215,30 +216,30 @@ async fn serve<E: Env>(
         tracing::warn!("This replica starts without data, and gets them from its primary");
     }
     shared.apply_config();
-    tokio::task::spawn_local(crate::memory::defrag::run(shared.clone()));
-    tokio::task::spawn_local(crate::cold::checkup::run(shared.clone()));
+    spawn_local(crate::memory::defrag::run(shared.clone()));
+    spawn_local(crate::cold::checkup::run(shared.clone()));
     crate::replica::start(shared);
-    tokio::task::spawn_local(crate::replica::run(shared.clone()));
-    tokio::task::spawn_local(crate::sentinel::follow::run(shared.clone()));
+    spawn_local(crate::replica::run(shared.clone()));
+    spawn_local(crate::sentinel::follow::run(shared.clone()));
     shared.regions.is_starting.store(true, Ordering::Release);
     if shared.settings().is_cluster {
-        tokio::task::spawn_local(control(shared.clone(), control_inbox));
+        spawn_local(control(shared.clone(), control_inbox));
         while shared.view.load().is_none() {
             shared.adopted.notified().await;
         }
         crate::regions::start(shared);
-        tokio::task::spawn_local(crate::cluster::migration::run(shared.clone()));
-        tokio::task::spawn_local(crate::cluster::transactions::run(shared.clone()));
-        tokio::task::spawn_local(crate::restore::cluster::run(shared.clone()));
+        spawn_local(crate::cluster::migration::run(shared.clone()));
+        spawn_local(crate::cluster::transactions::run(shared.clone()));
+        spawn_local(crate::restore::cluster::run(shared.clone()));
     } else {
         crate::regions::file::take_up(shared).await;
         crate::regions::start(shared);
         shared.state.is_loading.store(false, Ordering::Release);
     }
-    tokio::task::spawn_local(crate::backup::run(shared.clone()));
-    tokio::task::spawn_local(crate::changes::run(shared.clone()));
-    tokio::task::spawn_local(crate::mirror::run(shared.clone()));
-    tokio::task::spawn_local(crate::regions::run(shared.clone()));
+    spawn_local(crate::backup::run(shared.clone()));
+    spawn_local(crate::changes::run(shared.clone()));
+    spawn_local(crate::mirror::run(shared.clone()));
+    spawn_local(crate::regions::run(shared.clone()));
     shared.env.has_started();
     tracing::info!("Ready to accept connections");
     persist.run().await;

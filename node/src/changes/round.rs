@@ -3,6 +3,7 @@
 use super::local::LocalClient;
 use crate::config::bytes::from_bytes;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::{self, Connection, LinkEnd, Target};
 use crate::replica::survive::{Copies, Instant, is_serving, survive};
 use crate::shared::Shared;
@@ -109,7 +110,7 @@ impl<E: Env> Couriers<E> {
     pub fn begin(self: &Rc<Self>, owner: Owner, loads: Vec<Load>, instant: Instant) {
         self.busy.borrow_mut().insert(owner);
         let own = self.clone();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let verdicts = own.deliver(owner, &loads, instant).await;
             let verdicts = verdicts.unwrap_or_else(|of_all| vec![of_all; loads.len()]);
             loads.into_iter().zip(verdicts).for_each(|(load, verdict)| own.conclude(load, verdict, instant));

@@ -7,6 +7,7 @@ use super::messages::receive::{self, Incoming, Senders};
 use super::releases::Releases;
 use crate::config::NodeSettings;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use gossip::Packet;
 use gossip::topology::ClusterId;
@@ -120,7 +121,7 @@ impl<E: Env> Bus<E> {
         if !is_open {
             let (queue, frames) = mpsc::channel(QUEUE_FRAMES_MAX);
             links.insert(key.clone(), queue);
-            tokio::task::spawn_local(self.clone().run_link(key.clone(), frames));
+            spawn_local(self.clone().run_link(key.clone(), frames));
         }
         let _ = links[&key].try_send(frame);
     }
@@ -143,7 +144,7 @@ impl<E: Env> Bus<E> {
         let Ok(stream) = self.connect(&key.0, key.1).await else { return frames.close() };
         let (reader, writer) = tokio::io::split(stream);
         let progress = Rc::new(Progress::default());
-        let acks = tokio::task::spawn_local(read_acks(reader, progress.clone()));
+        let acks = spawn_local(read_acks(reader, progress.clone()));
         self.write_frames(&mut frames, writer, &progress).await;
         frames.close();
         acks.abort();
@@ -194,7 +195,7 @@ impl<E: Env> Bus<E> {
                         self.refuse(&ip, "too many idle links");
                         continue;
                     }
-                    tokio::task::spawn_local(self.clone().read_link(stream, ip));
+                    spawn_local(self.clone().read_link(stream, ip));
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }

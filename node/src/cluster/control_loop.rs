@@ -13,6 +13,7 @@ use super::vitals::Watch;
 use super::{history, passwords, state_files};
 use crate::config::{Durability, NodeSettings};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::{Shared, throttle};
 use crate::worker::shard_channels;
 use crate::{notify, sentinel};
@@ -108,7 +109,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
     }
     let (bus, inbound) = Bus::new(shared.clone(), silence(&settings));
     for listener in super::roles::listen(&shared, settings.cluster_port).await? {
-        tokio::task::spawn_local(bus.clone().accept(listener));
+        spawn_local(bus.clone().accept(listener));
     }
     let mut effects = Vec::new();
     let own_shard = record.as_ref().and_then(|r| r.topology.shard_of(r.node)).map(|s| s.id.to_string());

@@ -1,6 +1,7 @@
 //! What this node sees of itself, once a second: the samples that `gossip::care` judges.
 
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::persist::state::PersistRequest;
 use crate::shared::Shared;
 use gossip::care::{Heal, Pulse, Sample, Vitals};
@@ -60,7 +61,7 @@ impl Watch {
             return;
         }
         let (shared, space, is_asking) = (shared.clone(), self.disk.clone(), self.is_asking.clone());
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let disk = shared.env.disk();
             space.set(shared.env.blocking(move || disk.space()).await);
             is_asking.set(false);

@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::config::bytes::from_bytes;
 use crate::config::changes::{DIRECTIVE, check_databases, definitions};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::replica::survive::Instant;
 use crate::worker::host::{Functions, HostCx};
 use engine::commands::stream::changes::{APPLY, NEEDS_HOME, receiver};
@@ -51,7 +52,7 @@ pub fn functions<E: Env>() -> Functions<E> {
 fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let (shared, reply, state) = (cx.shared().clone(), cx.pending_reply(), cx.host.batch_state);
     let (name, instant) = (receiver(state.view), Instant { term: state.term, end: shared.feed.end() });
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         match await_kept(&shared, instant).await {
             Ok(()) => reply.answer(|out| out.simple(&name)),
             Err(why) => reply.answer(|out| out.error(&format!("TRYAGAIN {why}"))),

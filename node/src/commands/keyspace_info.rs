@@ -2,6 +2,7 @@
 
 use crate::client::registry::Door;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::scatter::{Failure, ask_nodes, on_behalf_of, with_retries};
 use crate::worker::host::HostCx;
 use engine::HostOutcome;
@@ -26,7 +27,7 @@ pub(super) fn answer<E: Env>(cx: &mut HostCx<E>, mut text: String) -> HostOutcom
     let user = cx.session.user().map_or(&b"default"[..], |user| &user.name);
     let (shared, reply, commands) =
         (cx.shared().clone(), cx.pending_reply(), on_behalf_of(user, &[b"INFO", b"keyspace"]));
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let read = |replies: Result<[Value; 2], Failure>| match replies? {
             [_, Value::Error(error)] => Err(Failure::of(&error)),
             [_, info] => Ok(info.as_text().unwrap_or_default().to_string()),

@@ -6,6 +6,7 @@ use crate::backup::marks;
 use crate::client::pubsub::Space;
 use crate::cluster::slot_delete::forget;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::pool::{self as links, Key as Target};
 use crate::shared::Shared;
 use crate::shared::connect::connect;
@@ -168,7 +169,7 @@ fn migrate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     }
     let pause = Pause::begin(&shared, &request.keys)?;
     let pending_reply = cx.pending_reply();
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         // F10: a transaction that holds the slot runs first.
         while pause.slots.iter().any(|slot| shared.engine.keyspace.holds().has(*slot)) {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;

@@ -2,6 +2,7 @@
 //! slots, and joins what they say. A node that stands alone runs these commands in the engine.
 
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::older;
 use crate::peer::scatter::{Failure, ask_primaries_in, with_retries, within_rules};
 use crate::worker::host::{Functions, HostCx};
@@ -24,7 +25,7 @@ fn scatter<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let words: Vec<Vec<u8>> = words.into_iter().map(Vec::from).collect();
     let (shared, reply, db) = (cx.shared().clone(), cx.pending_reply(), cx.session.db);
     let mut joined = Reply::new(cx.session.is_resp3);
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let read = |reply: &Value| match search::parts::read(reply.as_bytes().unwrap_or_default()) {
             Ok((slots, part)) => Ok((slots, part.to_vec())),
             Err(error) => Err(Failure::Final(error.to_string())),

@@ -18,6 +18,7 @@ pub mod socket;
 #[doc(hidden)]
 pub mod store;
 mod supervisor;
+pub(crate) mod task;
 pub mod threads;
 
 use crate::config::bytes::to_path;

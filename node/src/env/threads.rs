@@ -1,6 +1,7 @@
 //! Threads of the real process. The system may refuse one, or the descriptors of its event loop, at any time: that never ends the process.
 
 use super::ThreadMain;
+use crate::env::task::spawn_local;
 use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -65,7 +66,7 @@ fn try_spawn_on(event_loop: fn() -> Builder, name: &str, main: ThreadMain) -> Re
 pub(super) fn spawn(name: &str, main: ThreadMain) {
     let Err(mut refused) = try_spawn(name, main) else { return };
     tracing::warn!("{refused}. It is asked for again every second");
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         loop {
             tokio::time::sleep(AGAIN).await;
             match try_spawn(&refused.name, refused.main) {
@@ -95,7 +96,7 @@ pub fn has_blocking_thread() -> bool {
 
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match has_blocking_thread() {
-        true => tokio::task::spawn_blocking(work).await.expect("work that blocks does not panic"),
+        true => super::task::run_blocking(work).await,
         false => work(),
     }
 }

@@ -8,6 +8,7 @@ use crate::client::inbox::WorkerMessage;
 use crate::client::registry::Door;
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::tls::{Tls, TlsSettings};
 use state::{Relisten, Request};
@@ -135,7 +136,7 @@ impl<E: Env> Listening<E> {
         let is_asked_for = |kind: &Kind| kind.port(&config) != 0 && !kind.bind(&config).is_empty();
         if let Some(listener) = listen_unix(shared)? {
             // Not among those that CONFIG SET may end.
-            tokio::task::spawn_local(accept(shared.clone(), listener, Kind::Plain));
+            spawn_local(accept(shared.clone(), listener, Kind::Plain));
         } else if listening.acceptors.iter().all(Vec::is_empty) && Kind::ALL.iter().any(is_asked_for) {
             return Err("Configured to not listen anywhere, exiting.".into());
         }
@@ -282,7 +283,7 @@ impl<E: Env> Listening<E> {
         if kind == Kind::Http && !listeners.is_empty() {
             crate::http::start(&self.shared);
         }
-        let spawn = |listener| tokio::task::spawn_local(accept(self.shared.clone(), listener, kind));
+        let spawn = |listener| spawn_local(accept(self.shared.clone(), listener, kind));
         self.acceptors[kind as usize].extend(listeners.into_iter().map(spawn));
     }
 
@@ -436,7 +437,7 @@ fn refuse_later<E: Env>(
     }
     refusals.fetch_add(1, Ordering::Relaxed);
     let (shared, refusals) = (shared.clone(), refusals.clone());
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let _ = tokio::time::timeout(REFUSAL, refuse(&shared, socket, text)).await;
         refusals.fetch_sub(1, Ordering::Relaxed);
     });

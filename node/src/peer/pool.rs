@@ -6,6 +6,7 @@
 
 use super::connection::{Connection, LinkEnd};
 use super::target::auth_command;
+use crate::env::task::spawn_local;
 use proto::resp::{Value, encode_command};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -159,7 +160,7 @@ pub async fn ask<S: AsyncRead + AsyncWrite + Unpin + 'static>(
     let (link, inbox) = mpsc::unbounded_channel();
     links.keep(target, &link);
     let (links, of, weak) = (links.clone(), target.clone(), link.downgrade());
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         Link::new(stream, links.reply_bytes_max).serve(inbox, &of).await;
         links.forget(&of, &weak);
     });

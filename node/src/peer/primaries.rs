@@ -3,6 +3,7 @@
 
 use super::scatter::{Failure, ask_nodes, on_behalf_of};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use proto::resp::Value;
 use proto::view::{Health, NodeView};
@@ -35,7 +36,7 @@ pub(crate) async fn ask_others<E: Env>(
         |node: &&NodeView| node.id != view.myself && is_chosen(node) && node.health != Health::Failed;
     let asked = view.nodes.iter().filter(is_asked).map(|node| {
         let answer = ask(shared.clone(), view.clone(), node.id, commands.clone(), patience);
-        (node.clone(), tokio::task::spawn_local(answer))
+        (node.clone(), spawn_local(answer))
     });
     let mut answers = Vec::new();
     for (node, answer) in Vec::from_iter(asked) {

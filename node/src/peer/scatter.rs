@@ -4,6 +4,7 @@
 use super::pool::{Links, Request, ask};
 use super::target::Target;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::shared::connect::connect;
 use engine::Error;
@@ -101,7 +102,7 @@ async fn ask_nodes_in<E: Env, T>(
     let (links, settings) = (shared.search_links.take(), shared.settings.load_full());
     let ask = |node: &NodeView| {
         let target = Target::of_member(&settings, view, node).with_node_login(&settings);
-        tokio::task::spawn_local(exchange(
+        spawn_local(exchange(
             shared.clone(),
             links.clone(),
             Asked { id: node.id, has_slots: node.serves_slots() },

@@ -12,6 +12,7 @@ use super::aof_tail::{LogTail, Trouble};
 use super::thin_base::NewBase;
 use crate::config::Fsync;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::{Shared, throttle};
 use proto::Mono;
 use replication::feed::Reader;
@@ -132,7 +133,7 @@ pub fn start<E: Env>(
         log.open_gate();
         shared.persist.status().is_log_complete = true;
     }
-    tokio::task::spawn_local(async move { ended(log.run(begin, reader).await) });
+    spawn_local(async move { ended(log.run(begin, reader).await) });
     LogHandle { orders, is_complete }
 }
 
@@ -379,7 +380,7 @@ impl<E: Env> Log<E> {
         self.shared.persist.tail.set_direct(false);
         let (done, answer) = oneshot::channel();
         let shared = self.shared.clone();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let shared_ = shared.clone();
             let began = shared.env.now().mono;
             let result = shared.env.blocking(move || shared_.persist.tail.sync()).await;

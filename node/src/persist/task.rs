@@ -11,6 +11,7 @@ use super::load::{LoadRule, clear, load, load_rdb, note, reload_log};
 use super::rdb_save::{TEMPORARY, save, save_rdb_exclusive};
 use super::snapshot::SnapshotDone;
 use super::thin_base;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 
 use super::state::{HowToEnd, NO_SAVE, PersistInbox, PersistRequest, ReloadSource};
@@ -307,7 +308,7 @@ impl<E: Env> Persist<E> {
             let saved = save(&shared, &path, |_| start_.come()).await;
             let _ = tell.send(Done::Saved(saved));
         };
-        let task = tokio::task::spawn_local(work);
+        let task = spawn_local(work);
         self.saving = Some(Job { task, began: self.now(), path: TEMPORARY.into(), pending_reply, start });
         let mut status = self.shared.persist.status();
         status.is_saving = true;
@@ -409,7 +410,7 @@ impl<E: Env> Persist<E> {
         let work = async move {
             let _ = tell.send(Done::Rewritten(rewrite(&shared, log, || {}).await));
         };
-        self.set_rewriting(tokio::task::spawn_local(work));
+        self.set_rewriting(spawn_local(work));
     }
 
     fn set_rewriting(&mut self, task: JoinHandle<()>) {
@@ -490,7 +491,7 @@ impl<E: Env> Persist<E> {
         let work = async move {
             let _ = tell.send(Done::Rewritten(begin(&shared, &place, ended).await));
         };
-        self.set_rewriting(tokio::task::spawn_local(work));
+        self.set_rewriting(spawn_local(work));
     }
 
     fn on_log_ended(&mut self, end: LogEnd) {

@@ -10,6 +10,7 @@ use super::state::{Errands, Sender};
 use super::{SILENCE, hello};
 use crate::client::inbox::ClientMessage;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::Session;
@@ -104,7 +105,7 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
             continue;
         };
         let (shared, lines) = (shared.clone(), lines.clone());
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let mut trip = Trip {
                 shared: &shared,
                 lines: &lines,

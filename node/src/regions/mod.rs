@@ -38,6 +38,7 @@ mod upkeep;
 pub mod wait;
 
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,7 +52,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let (mut jobs, errands) = shared.regions.take_inboxes();
     let _errands = Task::spawn(home::serve(shared.clone(), errands));
     while let Some(job) = jobs.recv().await {
-        tokio::task::spawn_local(job());
+        spawn_local(job());
     }
 }
 
@@ -77,7 +78,7 @@ struct Task<T>(tokio::task::JoinHandle<T>);
 
 impl<T: 'static> Task<T> {
     fn spawn(future: impl Future<Output = T> + 'static) -> Task<T> {
-        Task(tokio::task::spawn_local(future))
+        Task(spawn_local(future))
     }
 }
 

@@ -5,6 +5,7 @@ use super::scope::Scope;
 use crate::client::inbox::ClientMessage;
 use crate::client::registry::{Door, state};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
@@ -82,7 +83,7 @@ impl<E: Env> Worker<E> {
         if is_of_all_keys(spec) {
             let drops_indexes = drops_indexes(&self.shared, &answer.connection, spec);
             let run = self.clone().run_for_all_keys(raw.to_vec(), how, drops_indexes, answer);
-            return drop(tokio::task::spawn_local(run));
+            return drop(spawn_local(run));
         }
         // Other nodes only count the subscribers: a message reaches them over the bus.
         let mut other = Vec::new();

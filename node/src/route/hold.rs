@@ -6,6 +6,7 @@ use super::link::Link;
 use super::shares::{Queue, script_for};
 use super::transaction::Across;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use engine::execute::away::{Plan, by_key, wait_of};
@@ -86,7 +87,7 @@ impl<E: Env> Worker<E> {
         drop(waiting);
         self.router.retries.add(connection);
         if !self.router.retries.is_running.replace(true) {
-            tokio::task::spawn_local(self.clone().retry());
+            spawn_local(self.clone().retry());
         }
     }
 
@@ -204,7 +205,7 @@ impl<E: Env> Worker<E> {
         if answer.kind == Kind::Transaction {
             if !super::send::is_of_one_owner(view, &queue) {
                 let across = Across::new(queue, false, Vec::new(), answer);
-                return drop(tokio::task::spawn_local(self.clone().run_across(across)));
+                return drop(spawn_local(self.clone().run_across(across)));
             }
         } else if let Some((spec, mut args)) = queue.pop() {
             if let Kind::Wait(begun) = &mut answer.kind {

@@ -3,6 +3,7 @@
 use super::link::{ASIDE, End, Key, Link, OPTIONAL};
 use super::probe::Probes;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
@@ -82,7 +83,7 @@ impl<E: Env> Links<E> {
             link.take_over(spare);
         }
         self.all.borrow_mut().push(link.clone());
-        tokio::task::spawn_local(link.clone().run(worker.clone()));
+        spawn_local(link.clone().run(worker.clone()));
         link
     }
 

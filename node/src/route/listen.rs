@@ -10,6 +10,7 @@ use super::link::{Greeting, NAME, Opened, Refused, greet};
 use crate::client::pubsub::{Space, is_about_events};
 use crate::client::registry::Door;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use crate::shared::invalidate::{invalidate_all_routed, invalidate_routed};
@@ -69,7 +70,7 @@ impl Listeners {
         for &(id, news) in &wanted {
             tasks.entry((id, news)).or_insert_with(|| {
                 awaited.extend((news == News::Events).then_some(id));
-                tokio::task::spawn_local(listen(shared.clone(), id, news, self.awaited.clone()))
+                spawn_local(listen(shared.clone(), id, news, self.awaited.clone()))
             });
         }
         // If a node that is not waited for answers later, its subscribers are told of the gap.

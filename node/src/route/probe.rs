@@ -2,6 +2,7 @@
 //! the cluster says nothing of it, and no answer will come.
 
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer;
 use crate::shared::Shared;
 use proto::{Mono, NodeId};
@@ -43,7 +44,7 @@ impl Probes {
         if now.since(since) >= half {
             self.0.borrow_mut().insert(node, Probe::UnderWay);
             let (probes, shared) = (self.clone(), shared.clone());
-            tokio::task::spawn_local(async move {
+            spawn_local(async move {
                 // Any answer counts, also a refusal. A node that takes no new connections may still be running commands.
                 let is_there = tokio::time::timeout(half, ask(&shared, node)).await.is_ok();
                 let probe =

@@ -10,6 +10,7 @@ use super::pages::Page;
 use super::shares::Queue;
 use super::transaction::Across;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::observe;
 use crate::shared::invalidate::remember;
 use crate::worker::Worker;
@@ -232,7 +233,7 @@ impl<E: Env> Worker<E> {
         match dry_run {
             Some(dry_run) => {
                 let (args, raw) = (args.iter().map(|arg| arg.to_vec()).collect(), raw.to_vec());
-                tokio::task::spawn_local(self.clone().send_if_allowed(dry_run, (spec, args, raw), answer));
+                spawn_local(self.clone().send_if_allowed(dry_run, (spec, args, raw), answer));
             }
             None => self.send_by_plan(view, (spec, args, raw), &plan, answer),
         }
@@ -291,11 +292,11 @@ impl<E: Env> Worker<E> {
             }
             Plan::Together(_) | Plan::CrossSlot if wait_of(spec, args).is_none() => {
                 let across = Across::new(vec![(spec, owned())], true, Vec::new(), answer);
-                tokio::task::spawn_local(self.clone().run_across(across));
+                spawn_local(self.clone().run_across(across));
             }
             Plan::InTurn(_) | Plan::Together(_) | Plan::CrossSlot => {
                 let is_whole = !matches!(plan, Plan::InTurn(_));
-                tokio::task::spawn_local(self.clone().run_in_turn(spec, owned(), is_whole, answer));
+                spawn_local(self.clone().run_in_turn(spec, owned(), is_whole, answer));
             }
             Plan::Here => unreachable!("this way leads not away"),
         }

@@ -9,6 +9,7 @@ use super::link::{ASIDE, End, Link};
 use super::send::OWN_LINK;
 use super::shares::{Queue, Share, Shares, Unshared, list_of};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use engine::execute::transaction::unwatch;
@@ -73,7 +74,7 @@ impl<E: Env> Worker<E> {
         }
         if to.is_none() {
             let across = Across::new(multi.queue, false, watching, answer);
-            return drop(tokio::task::spawn_local(self.clone().run_across(across)));
+            return drop(spawn_local(self.clone().run_across(across)));
         }
         let mut share = Share::default();
         multi.queue.iter().for_each(|(spec, args)| _ = share.push(&self.shared.engine, spec, args));

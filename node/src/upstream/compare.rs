@@ -5,6 +5,7 @@
 
 use super::conversation::Sent;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::mirror::judge::found;
 use crate::mirror::reply::{Digest, Rule};
 use crate::mirror::report::Verdict;
@@ -47,7 +48,7 @@ pub struct Compare(mpsc::Sender<Read>);
 impl Compare {
     pub fn start<E: Env>(shared: &Arc<Shared<E>>) -> Compare {
         let (reads, inbox) = mpsc::channel(WAITING_MAX);
-        tokio::task::spawn_local(run(shared.clone(), inbox));
+        spawn_local(run(shared.clone(), inbox));
         Compare(reads)
     }
 

@@ -15,6 +15,7 @@ pub mod state;
 mod subscriptions;
 
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use compare::Compare;
 use std::net::SocketAddr;
@@ -23,7 +24,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::spawn_local;
 
 /// How often it is looked whether this node has become the primary.
 const LOOK: Duration = Duration::from_millis(1);

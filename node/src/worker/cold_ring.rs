@@ -6,6 +6,7 @@
 use super::Worker;
 use crate::cold::reads::Arrived;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use proto::Mono;
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -69,7 +70,7 @@ impl ColdRing {
         let task = poll_fn(move |cx| {
             worker.upgrade().map_or(Poll::Ready(()), |worker| polled.borrow_mut().poll(&worker, cx))
         });
-        ColdRing::Open(reads, tokio::task::spawn_local(task))
+        ColdRing::Open(reads, spawn_local(task))
     }
 }
 

@@ -11,6 +11,7 @@ use super::connection::{Connection, Phase};
 use super::long_commands::abandonment;
 use crate::env::Env;
 use crate::env::job_threads::{Running, WAITING_LOOK};
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use engine::commands::graph::Job;
 use engine::keys::budget::IsAbandoned;
@@ -93,7 +94,7 @@ impl<E: Env> Worker<E> {
                     .iter()
                     .map(|span| Span { start: span.start - item.raw.start, ..*span });
                 let command = (batch.raw_to_send(item), spans.collect());
-                tokio::task::spawn_local(self.clone().attend(connection.id, detached, command, is_abandoned));
+                spawn_local(self.clone().attend(connection.id, detached, command, is_abandoned));
                 return Outcome::Later;
             }
             Outcome::Busy(_) | Outcome::Cold => _ = self.jobs.borrow_mut().insert(connection.id, detached),

@@ -34,6 +34,7 @@ pub mod shard_channels;
 mod staging;
 pub(crate) mod wait;
 
+use crate::env::task::spawn_local;
 use crate::shared::batch_state::CachedState;
 pub use poll_delay::LastSeen;
 
@@ -339,7 +340,7 @@ impl<E: Env> Worker<E> {
         // Its first poll is yet to come, and looks at everything.
         connection.set_apart(Some(Waker::noop().clone()));
         let (worker, connection) = (self.clone(), connection.clone());
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let task = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
             connection.set_apart(Some(task));
             if let Some(request) = debugged {
@@ -471,7 +472,7 @@ impl<E: Env> Worker<E> {
         }
         // The certificate says who the client is, so the handshake comes first. It has a deadline.
         let worker = self.clone();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             match worker.shared.env.is_peer_certified(&mut stream).await {
                 Ok(_) => worker.begin_session(stream, (peer, own), door),
                 Err(_) => _ = worker.shared.load[worker.index].fetch_sub(1, Ordering::Relaxed),

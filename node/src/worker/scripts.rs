@@ -13,6 +13,7 @@ use super::host::{HostFns, NodeHost};
 use crate::client::inbox::Done;
 use crate::client::registry::Client;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::observe::samples::Sample;
 use crate::shared::Shared;
 use crate::shared::batch_state::{BatchState, CachedState};
@@ -277,9 +278,7 @@ impl<E: Env> Worker<E> {
                     *session = *copy;
                     connection.is_long_command.set(true);
                     context.local.ticked = (context.ticks)();
-                    tokio::task::spawn_local(
-                        self.clone().take_back_runner(ManuallyDrop::new(running), has_run),
-                    );
+                    spawn_local(self.clone().take_back_runner(ManuallyDrop::new(running), has_run));
                     return Outcome::Later;
                 }
             }

@@ -3,6 +3,7 @@
 use super::frames::{Hello, Piece, messages};
 use super::state::{FRAME_BYTES, QUIET};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use gossip::topology::ClusterId;
 use proto::view::Health;
@@ -87,7 +88,7 @@ impl Senders {
             if node.health != Health::Failed {
                 origin.failed_since.set(None);
             } else if origin.failed_since.get().is_none() {
-                tokio::task::spawn_local(origin.clone().wait_for_return(shared.clone(), node.id));
+                spawn_local(origin.clone().wait_for_return(shared.clone(), node.id));
             }
         }
     }

@@ -5,6 +5,7 @@ use super::link::{Frame, Link};
 use super::state::{Batch, FRAME_BYTES, Outbox};
 use crate::cluster::bus::Bus;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use gossip::Core;
 use gossip::topology::ClusterId;
@@ -83,12 +84,12 @@ impl<E: Env> Sender<E> {
                 continue;
             }
             let link = Rc::new(Link::new(peer, self.shared.env.rand()));
-            links.insert(id, (link.clone(), tokio::task::spawn_local(link.run(self.clone()))));
+            links.insert(id, (link.clone(), spawn_local(link.run(self.clone()))));
         }
         drop(links);
         self.note_links(0);
         if !self.is_running.replace(true) {
-            tokio::task::spawn_local(self.clone().run());
+            spawn_local(self.clone().run());
         }
     }
 

@@ -3,6 +3,7 @@
 use super::link::{PausedAt, Progress, Sender};
 use super::state::record;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::{Shared, throttle};
 use engine::keys::{SLOT_AWAITS_HOLD, SLOT_COPIED, SLOT_SENDS_KEYS};
 use gossip::topology::Move;
@@ -50,7 +51,7 @@ pub fn spawn<E: Env>(
         awaits_holds: false,
     };
     effects.into_iter().for_each(|e| export.carry_out(e));
-    tokio::task::spawn_local(export.run(events));
+    spawn_local(export.run(events));
     sender
 }
 
@@ -281,7 +282,7 @@ impl<E: Env> Export<E> {
         let sender =
             Sender { shared: self.shared.clone(), mv: self.mv.clone(), tag, progress: progress.clone() };
         let failed = progress.clone();
-        let task = tokio::task::spawn_local(async move {
+        let task = spawn_local(async move {
             if let Err(reason) = sender.run().await {
                 failed.fail(reason);
             }

@@ -5,6 +5,7 @@ use super::writes::{each_command, moving_part, selected};
 use crate::backup::marks;
 use crate::cluster::decided::sharing;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::{self, Connection, LinkEnd, Target, older};
 use crate::persist::slot_copy::{RESTORED_BYTES_PER_S, Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
@@ -110,7 +111,7 @@ impl<E: Env> Sender<E> {
         self.send_libraries(&mut connection).await.map_err(failed)?;
         let (stream, _) = connection.into_parts();
         let (reader, writer) = tokio::io::split(stream);
-        let replies = tokio::task::spawn_local(read_replies(reader, level, self.progress.clone()));
+        let replies = spawn_local(read_replies(reader, level, self.progress.clone()));
         let result = self.send(writer).await;
         replies.abort();
         result

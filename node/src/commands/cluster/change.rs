@@ -5,6 +5,7 @@ use super::{Outcome, node_arg, slot_arg, view};
 use crate::cluster::migration::by_keys;
 use crate::cluster::refused;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::observe::one_line;
 use crate::observe::redact::redacted;
 use crate::persist::state::Emptied;
@@ -289,7 +290,7 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         || matches!(request, Request::SlotTo { node, .. } if node == me);
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
     let answer: Box<dyn FnOnce(_) + Send> = Box::new(move |result: Result<Decided, Refusal>| {
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             if is_leaving && result.is_ok() {
                 by_keys::await_earlier_commands(&shared, slot).await;
             }
@@ -298,7 +299,7 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     });
     let shared = cx.shared().clone();
     if is_arriving && by_keys::has_former_keys(&shared, slot) {
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             match by_keys::await_no_former_keys(&shared, slot).await {
                 true => shared.control.ask(Command::Decide(request), answer),
                 false => answer(Err(Refusal::NoQuorum)),

@@ -2,6 +2,7 @@
 
 use super::{Outcome, slot_arg, view};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::verify::marks;
 use crate::verify::reader::{ATTEMPTS, Cursor, Reader};
@@ -95,7 +96,7 @@ fn later<E: Env>(
         let mut out = Reply::new(is_resp3);
         work(&shared, &mut out).map(|()| out.take())
     };
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         match env.blocking(work).await {
             Ok(bytes) => reply.answer(|out| out.raw(&bytes)),
             Err(error) => reply.answer(|out| out.error(&error.to_string())),

@@ -5,6 +5,7 @@ use super::{Outcome, node_arg, slot_arg, view};
 use crate::client::inbox::PendingReply;
 use crate::cluster::refused;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -27,7 +28,7 @@ pub fn explain<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     };
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
     let user = cx.session.user().map_or(&b"default"[..], |user| &user.name).to_vec();
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let mut others = Vec::new();
         if question == Question::All {
             others = crate::regions::findings::of_all_primaries(&shared, &user).await;

@@ -10,6 +10,7 @@ use crate::cluster::decided::sharing;
 use crate::config::bytes::{from_bytes, to_bytes};
 use crate::config::{Config, DIRECTIVES};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::versions::until_all_have_this_version;
 use crate::worker::host::HostCx;
 use engine::{Error, HostOutcome};
@@ -55,7 +56,7 @@ pub fn decide<E: Env>(
             if !awaits_all {
                 return reply.answer(|out| out.ok());
             }
-            tokio::task::spawn_local(async move {
+            spawn_local(async move {
                 match until_all_have_this_version(&shared).await {
                     Ok(()) => reply.answer(|out| out.ok()),
                     Err(text) => reply.answer(|out| out.error(&text)),

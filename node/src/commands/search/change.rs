@@ -4,6 +4,7 @@ use super::Outcome;
 use crate::cluster::decided::indexes::{changes, decide};
 use crate::cluster::decided::sharing::state::Decided;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::versions::until_all_have_this_version;
 use crate::route::dry_run::DryRun;
 use crate::search::ask;
@@ -65,7 +66,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let documents =
         has_documents.then(|| (DryRun::of(cx.session, cx.spec, cx.args, None), ask::Question::of(cx)));
     let reply = cx.pending_reply();
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         // While there is the index it is known which documents these are.
         if let Some((dry_run, question)) = documents {
             let delete = async {

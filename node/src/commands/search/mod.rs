@@ -9,6 +9,7 @@ mod config;
 pub use config::CONFIG;
 
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::search::ask;
 use crate::search::rounds::Query;
 use crate::worker::host::{Functions, HostCx};
@@ -66,7 +67,7 @@ fn answer<E: Env>(
     join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     let reply = cx.pending_reply();
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let parts = match timeout_ms {
             0 => asked.await,
             _ => tokio::time::timeout(Duration::from_millis(timeout_ms), asked)

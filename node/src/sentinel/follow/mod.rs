@@ -14,6 +14,7 @@ pub use state::{FollowState, FollowedGroup, Groups, OPTIONS};
 use super::Group;
 use crate::config::bytes::to_bytes;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::{self, Connection, LinkEnd, Target};
 use crate::shared::Shared;
 use group::{Address, Followed};
@@ -160,9 +161,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         let wanted = wanted(&shared);
         links.retain(|link, _| wanted.contains(link));
         for link in wanted {
-            links
-                .entry(link.clone())
-                .or_insert_with(|| Task(tokio::task::spawn_local(attend(shared.clone(), link))));
+            links.entry(link.clone()).or_insert_with(|| Task(spawn_local(attend(shared.clone(), link))));
         }
         let _ =
             tokio::time::timeout(shared.env.until_next(PERIOD), shared.sentinel.follow.changed.notified())

@@ -8,6 +8,7 @@
 use super::list::{Words, join, split};
 use super::{Sharer, TICK};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::peer::older;
 use futures_util::future::join_all;
 use proto::NodeId;
@@ -139,7 +140,7 @@ impl<E: Env> Sharer<E> {
             b"-" => Err(String::from_utf8_lossy(&rest.concat()).replace(char::is_control, " ")),
             _ => {
                 if calls.served.len() < SERVED_MAX && calls.served.insert(call) {
-                    tokio::task::spawn_local(self.clone().serve(call, words));
+                    spawn_local(self.clone().serve(call, words));
                 }
                 return;
             }

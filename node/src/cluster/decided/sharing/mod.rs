@@ -28,6 +28,7 @@ pub use version::DIRECTIVE;
 
 use crate::cluster::bus::Bus;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use files::Files;
 use gossip::Topology;
@@ -122,12 +123,12 @@ impl<E: Env> Sharer<E> {
         });
         shared.state.sharing.current_until.store(sharer.now().0, Ordering::Release);
         sharer.assume_all_confirmed();
-        tokio::task::spawn_local(sharer.clone().follow());
-        tokio::task::spawn_local(sharer.clone().stay_confirmed());
-        tokio::task::spawn_local(sharer.clone().work());
+        spawn_local(sharer.clone().follow());
+        spawn_local(sharer.clone().stay_confirmed());
+        spawn_local(sharer.clone().work());
         sharer.read_indexes();
-        tokio::task::spawn_local(sharer.clone().follow_indexes());
-        tokio::task::spawn_local(sharer.clone().make_lists());
+        spawn_local(sharer.clone().follow_indexes());
+        spawn_local(sharer.clone().make_lists());
         sharer
     }
 
