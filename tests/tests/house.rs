@@ -7,13 +7,14 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is in the workspace").to_path_buf()
 }
 
-const CRATES: [(&str, &str); 19] = [
+const CRATES: [(&str, &str); 20] = [
     ("proto", "proto"),
     ("storage", "storage"),
     ("engine", "node/engine"),
     ("search", "node/search"),
     ("graph", "node/graph"),
     ("trust", "node/trust"),
+    ("features", "node/features"),
     ("gossip", "gossip"),
     ("replication", "replication"),
     ("backup", "replication/backup"),
@@ -53,6 +54,7 @@ fn crates_import_only_what_they_may() {
         ("graph", &["proto", "storage", "search"]),
         ("search", &["proto", "storage"]),
         ("trust", &[]),
+        ("features", &[]),
         ("gossip", &["proto"]),
         ("replication", &["proto"]),
         ("migration", &["proto", "replication"]),
@@ -73,9 +75,10 @@ fn crates_import_only_what_they_may() {
                 "backup",
                 "changes",
                 "trust",
+                "features",
             ],
         ),
-        ("cli", &["proto", "trust"]),
+        ("cli", &["proto", "trust", "features"]),
         (
             "sim",
             &[
@@ -110,7 +113,7 @@ fn crates_import_only_what_they_may() {
 #[test]
 fn only_the_outermost_crates_have_an_event_loop() {
     for (name, folder) in CRATES {
-        let may = ["node", "cli", "sim", "workload", "tests"].contains(&name);
+        let may = ["node", "cli", "features", "sim", "workload", "tests"].contains(&name);
         let has = dependencies(folder).iter().any(|d| d.starts_with("tokio") || d == "turmoil");
         assert!(may || !has, "{name} depends on an event loop");
     }

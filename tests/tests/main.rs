@@ -12,6 +12,7 @@ mod addresses;
 mod audit;
 mod backup;
 mod broken_links;
+mod builds;
 mod busy_replicas;
 mod clients;
 mod cluster_commands;
@@ -99,3 +100,16 @@ mod whole_copies;
 mod whole_scripts;
 mod workers;
 mod zones;
+
+/// These tests mostly wait, so two run on each core. Cargo's settings could only name a fixed number.
+extern "C" fn double_test_threads() {
+    if std::env::var_os("RUST_TEST_THREADS").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        // SAFETY: this runs before `main`, so there is no other thread.
+        unsafe { std::env::set_var("RUST_TEST_THREADS", (2 * cores).to_string()) };
+    }
+}
+
+#[used]
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = double_test_threads;
