@@ -4,7 +4,7 @@
 # A cluster is upgraded from these commits, and taken back to them.
 earlier_commits=(
     1e57717c15fd0719b40e13a7a506f591d4f7a05d 0781208e48820764759f5413a0256d568c99010c ecd23dd748d1e549346696245322d96e3953eb26
-    ca07ca0a2c55df8dbb873f29fae92d5cf52114bd
+    ca07ca0a2c55df8dbb873f29fae92d5cf52114bd 0a59acf0abbc2eb68e93f47d52cdcc4a56c250ed
 )
 
 # Runs a command of the Python package, see tests/harness/__main__.py.
@@ -18,7 +18,9 @@ pip_install() {
 
 # test_program NAME: the path of the test executable of a crate's library, or with `NAME.rs` of that file in a crate's `tests`.
 test_program() {
-    cargo test --quiet --workspace --no-run --message-format=json | executable_of "$1"
+    local build=(--workspace)
+    [ "$SHOAL_BINARIES" != "$target/sim" ] || build=(--profile sim -p sim)
+    cargo test --quiet "${build[@]}" --no-run --message-format=json | executable_of "$1"
 }
 
 # Reads Cargo's messages.
@@ -44,6 +46,17 @@ tests_of() {
     (cd "$1" && some_tests "$program" --quiet "${@:3}")
 }
 
+# Runs the tests that are marked as slow, and fails unless as many pass as have the mark.
+slow_tests() {
+    local mark='#[ignore = "slow: .ci/run slow-tests"]' names marked passed
+    git grep --untracked -h -A1 -F "$mark" -- '*.rs' > "$scratch/marked"
+    mapfile -t names < <(sed -n 's/^ *fn \(\w*\).*/\1/p' "$scratch/marked")
+    cargo test --workspace --no-fail-fast -- --ignored "${names[@]}" 2>&1 | tee "$scratch/tests"
+    marked=$(grep -c -F "$mark" "$scratch/marked")
+    passed=$(awk '/^test result: ok/ { sum += $4 } END { print sum }' "$scratch/tests")
+    [ "$passed" = "$marked" ] || { echo "$marked tests are marked as slow, and $passed have passed" >&2; return 1; }
+}
+
 # Valgrind runs one thread at a time. Without fair turns a thread that spins keeps the others from running.
 memcheck() {
     PROPTEST_CASES=4 some_tests valgrind -q --fair-sched=yes --error-exitcode=9 --leak-check=full --show-leak-kinds=definite \
@@ -55,7 +68,8 @@ memcheck() {
 build_earlier() {
     [ ! -x "$target/before/$1" ] || return 0
     mkdir "$scratch/$1"
-    git archive "$1" | tar --extract --directory "$scratch/$1"
+    # With the times of the commit, Cargo would take the build of another commit with the same version for up to date.
+    git archive "$1" | tar --extract --touch --directory "$scratch/$1"
     (cd "$scratch/$1" && CARGO_TARGET_DIR=$target/before/build CARGO_INCREMENTAL=0 cargo build --quiet --locked -p node --bin shoal-server \
         --config profile.dev.opt-level=0 --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false)
     install -D "$target/before/build/debug/shoal-server" "$target/before/$1"

@@ -17,6 +17,8 @@ from table import Step
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 UNSHARE = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+# The folders into which these steps put their programs.
+BUILDS = {"release": "installed/bin", "simulations": "sim"}
 # After SIGTERM. A step may have to put files back.
 GRACE_S = 10
 
@@ -40,7 +42,7 @@ def has_namespaces() -> bool:
 
 
 def environment(step: Step, script: str, seed: int, scratch: str) -> dict[str, str]:
-    binaries = TARGET / ("installed/bin" if "release" in step.needs else "debug")
+    binaries = TARGET / next((BUILDS[name] for name in step.needs if name in BUILDS), "debug")
     values = {
         "seed": seed,
         "count": int(step.counts.get(script, 0)),

@@ -1,7 +1,7 @@
 """The table of steps, .ci/steps.toml. Its head explains the fields."""
 
 import tomllib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 SCRIPTS = ("run", "long", "hunt")
@@ -15,6 +15,7 @@ class Step:
     # The scripts that have the step, each with its count, or with True.
     counts: dict[str, int] = field(default_factory=dict)
     needs: list[str] = field(default_factory=list)
+    sim: bool = False
     alone: bool = False
     idle: bool = False
     network: bool = False
@@ -37,7 +38,9 @@ class Table:
         return Table(seed, steps)
 
     def of(self, script: str) -> list[Step]:
-        return [step for step in self.steps.values() if script in step.counts]
+        steps = [step for step in self.steps.values() if script in step.counts]
+        # The few seeds of .ci/run take less time than the optimised build.
+        return [replace(step, needs=["simulations"]) if step.sim and script != "run" else step for step in steps]
 
     def with_needs(self, steps: list[Step]) -> list[Step]:
         """These steps and all that they need. Each stands behind what it needs, and otherwise in the given order."""

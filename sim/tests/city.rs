@@ -12,6 +12,7 @@ fn city(args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn same_seed_same_trace_in_two_processes() {
     let traces = [("3", "--plain"), ("7", "--plain"), ("8", "--everything")].map(|(seed, kind)| {
         let trace = city(&["--seed", seed, kind, "--trace"]);
@@ -120,6 +121,7 @@ fn a_lost_write_is_noticed_and_an_unknown_one_is_not_assumed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_watch_that_has_waited_for_an_owner_belongs_to_its_transaction() {
     let told = city(&["--seed", "39", "--everything"]);
     assert!(told.contains("0 failed"), "{told}");

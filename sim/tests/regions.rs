@@ -17,6 +17,7 @@ fn a_seed_decides_a_run() {
 
 /// R6: a primary sends only what its shard cannot lose any more.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_primary_that_sends_what_it_may_lose_is_noticed() {
     let plan = Plan {
         regions: vec![Region { shards: 2, skew_ms: 0 }, Region { shards: 0, skew_ms: 0 }],

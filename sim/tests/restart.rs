@@ -10,6 +10,7 @@ fn restart(args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn same_seed_same_trace_in_two_processes() {
     let trace = restart(&["--seed", "3", "--trace"]);
     assert_eq!(trace, restart(&["--seed", "3", "--trace"]));
@@ -18,8 +19,9 @@ fn same_seed_same_trace_in_two_processes() {
 
 #[test]
 fn acknowledged_writes_are_there_after_every_end() {
-    let told = restart(&["--seed", "1", "--seeds", "20"]);
-    assert!(told.contains("20 seeds, 0 failed"), "{told}");
+    // The step `restart` of .ci/run has the first 20 seeds.
+    let told = restart(&["--seed", "1", "--seeds", "3"]);
+    assert!(told.contains("3 seeds, 0 failed"), "{told}");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Checks the promise to programs that use the crates as libraries, see docs/library.md. Needs the full Git history.
 
-1. All that was public at one commit still has its path and signature.
-2. No public item has been added since, unless it is `#[doc(hidden)]` or stands in added.txt.
+1. All that was public at two commits still has its path and signature.
+2. No public item has been added since the first, unless it is `#[doc(hidden)]` or stands in added.txt.
 3. Each public name of two earlier commits is still there, unless it stands in gone.txt.
 """
 
@@ -15,6 +15,7 @@ from paths import Crates
 from surface import broken, grown, surface_of
 
 PROMISED = "ecd23dd748d1e549346696245322d96e3953eb26"
+LATER = "0a59acf0abbc2eb68e93f47d52cdcc4a56c250ed"
 EARLIER = ("1e57717c15fd0719b40e13a7a506f591d4f7a05d", "0781208e48820764759f5413a0256d568c99010c")
 # No program could make a value of these two types, or be given one. So it could not call the function that takes them.
 UNUSABLE = ("engine::_::Args", "engine::_::Fail", "engine::script::library::register")
@@ -26,6 +27,7 @@ def main() -> None:
     since = parser.parse_args().since
 
     old = surface_of(Crates(documents_of(since)))
+    later = surface_of(Crates(documents_of(LATER)))
     today = Crates(documents_of_today())
     new = surface_of(today, old)
     added, known_gone = listed("added.txt"), listed("gone.txt")
@@ -36,6 +38,7 @@ def main() -> None:
 
     failures = {
         f"These break programs that were written for {since[:8]}": usable(broken(old, new)),
+        f"These break programs for {LATER[:8]}": usable(broken(later, surface_of(today, later))),
         "These are new or changed, and public. Make new items `pub(crate)` or `#[doc(hidden)]`": grown(old, new) - added,
         "These stand in added.txt, and were removed or changed": added - new.lines,
         "These earlier names are gone": usable(gone - known_gone),

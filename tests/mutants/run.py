@@ -249,7 +249,7 @@ def mutated():
 
 @functools.cache
 def ends_with(result, test, mutant):
-    done = subprocess.run([*CARGO_TEST, test], cwd=ROOT, env={**os.environ, "SHOAL_MUTANT": mutant}, capture_output=True, text=True)
+    done = subprocess.run([*CARGO_TEST, test, "--", "--include-ignored"], cwd=ROOT, env={**os.environ, "SHOAL_MUTANT": mutant}, capture_output=True, text=True)
     return f"::{test} ... {result}" in done.stdout
 
 

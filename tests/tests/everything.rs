@@ -101,6 +101,7 @@ fn run(
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_single_server_and_its_replica_keep_everything() {
     let common = [
         &for_clients(&FLASH)[..],
@@ -183,6 +184,7 @@ fn listeners_users_and_databases_get_what_one_server_gives_through_a_move_evicti
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn three_regions_keep_everything_through_a_cut_a_move_hand_overs_and_a_join() {
     let args = [
         &for_clients(&FLASH)[..],

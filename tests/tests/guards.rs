@@ -180,6 +180,7 @@ fn a_file_size_limit_fails_the_save_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_pattern_that_takes_too_long_is_refused_or_ends_its_subscriber() {
     let server = Server::start(&["--notify-keyspace-events", "KA"]);
     let (mut client, mut slow, mut quick) = (server.client().patient(), server.client(), server.client());

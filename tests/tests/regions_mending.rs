@@ -151,6 +151,7 @@ fn a_new_server_takes_the_place_and_the_number_of_a_lost_region() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn the_number_of_a_region_that_has_left_is_given_again() {
     let ([eu, us], asia) = (regions::start(&[]), Cluster::new().args(&["--save", ""]).start());
     let (asia, address) = (&asia[0].server, format!("127.0.0.1:{}", eu.port));

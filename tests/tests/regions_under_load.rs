@@ -215,6 +215,7 @@ fn falsify(node: &mut ClusterNode, from: &[u8], to: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn each_write_counts_once_after_a_cut_moves_failovers_and_a_join() {
     let args = ["--repl-diskless-sync-delay", "0", "--cluster-node-timeout", "2000"];
     let eu = Cluster::new().shards(2).replicas(1).args(&args).start();

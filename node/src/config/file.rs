@@ -444,6 +444,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: .ci/run slow-tests"]
     fn no_line_stops_the_loader_and_what_it_takes_can_be_used() {
         const WORDS: [&str; 30] = [
             "",

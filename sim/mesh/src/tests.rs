@@ -53,6 +53,7 @@ fn assert_caught(profile: Profile, mutant: Mutant, from: u64) {
 /// A simulator that finds nothing proves nothing: each rule taken out must be missed. A1 (1 in 200), W5, W11, W15,
 /// W16 and D20 need schedules that chance hardly makes; they are in `directed` and `directed_operators`.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn mutants_of_the_quorum_are_caught() {
     for (profile, mutation, from) in [
         (Profile::Q, Mutation::A2, 0),
@@ -81,6 +82,7 @@ fn mutants_of_the_quorum_are_caught() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn mutants_of_data_and_moves_are_caught() {
     use migration::Mutation as Moves;
     use replication::insync::Mutation as Sets;

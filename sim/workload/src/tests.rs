@@ -40,6 +40,7 @@ fn every_type_has_a_shape_and_each_shape_is_of_its_type() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn each_drawn_write_changes_something_and_each_read_is_answered() {
     /// It is refused under any policy but LFU.
     const REFUSED: &str = "object|freq";

@@ -25,6 +25,7 @@ fn seen(
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn every_command_finds_cold_values() {
     let mut was_cold = 0;
     for_each_line(
@@ -41,6 +42,7 @@ fn every_command_finds_cold_values() {
 
 /// A command answers as it would with a sound disk, or it answers IOERR and has done nothing.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn no_command_passes_over_a_value_that_cannot_be_read() {
     let (mut rng, mut failed, mut wrong) = (Rng::new(1), 0, std::collections::BTreeMap::new());
     // With several keys more can go wrong.

@@ -287,6 +287,7 @@ fn seeds(count: u64) -> Range<u64> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_any_history() {
     let (mut all, seeds) = (Counts::default(), seeds(20_000));
     for seed in seeds.clone().chain([625_275_212]) {
@@ -312,6 +313,7 @@ fn regions_agree_after_any_history() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_on_strings_with_ranges() {
     for seed in seeds(3000).chain([126_635]) {
         let more = [
@@ -327,6 +329,7 @@ fn regions_agree_on_strings_with_ranges() {
 
 /// Few writes of the whole string, which would hide a difference, and ranges that overlap with other bytes.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_on_ranges_that_overlap() {
     for seed in seeds(3000).chain([21_740]) {
         let more = [
@@ -343,6 +346,7 @@ fn regions_agree_on_ranges_that_overlap() {
 
 /// Removals of whole collections, whose effect depends on what a region has forgotten.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_on_collections_that_a_lost_region_has_removed() {
     for seed in seeds(5000).chain([72_679]) {
         let more = [&[][..], &["EXPIREAT a T", "PERSIST a"], &["RENAME a b", "RENAME b a"], &["SREM a M"]];
@@ -354,6 +358,7 @@ fn regions_agree_on_collections_that_a_lost_region_has_removed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn sums_are_exact_after_any_history() {
     for seed in seeds(3000) {
         let mut history = History::new(seed, Some(&["INCRBY K U"]));
@@ -373,6 +378,7 @@ fn sums_are_exact_after_any_history() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_member_is_there_unless_a_region_has_removed_it() {
     for seed in seeds(3000) {
         let mut history = History::new(seed, Some(&["SADD K U", "SADD K U", "SADD K U", "DEL K"]));
@@ -387,6 +393,7 @@ fn a_member_is_there_unless_a_region_has_removed_it() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_see_everything_are_one_plain_server() {
     for seed in seeds(2000) {
         let (mut history, mut plain) = (History::new(seed, None), Maps::default());
@@ -435,6 +442,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_what_a_plain_server_has() {
     for seed in seeds(5000).chain([23_130]) {
         let mut history = History::with_one_writer(seed);
@@ -444,6 +452,7 @@ fn what_one_region_writes_alone_is_what_a_plain_server_has() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_while_another_evicts() {
     for seed in
         seeds(3000).chain([4951, 6042, 7846, 17_088, 1_008_742, 1_013_299, 1_019_875, 1_027_204, 1_034_000])
@@ -456,6 +465,7 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
     for seed in seeds(3000) {
         let mut history = History::with_one_writer(seed);
@@ -475,6 +485,7 @@ fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
 
 /// The others write other keys, so that it lapses, or so that it loses something when it starts from its file.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_when_it_is_filled_again() {
     for seed in seeds(4000) {
         let (mut history, has_lapsed) = (History::with_one_writer(seed), seed % 4 < 2);
@@ -601,6 +612,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_one_has_lost_data() {
     for seed in seeds(3000).chain([6910, 7420]) {
         let mut history = History::new(seed, None);
@@ -611,6 +623,7 @@ fn regions_agree_after_one_has_lost_data() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
     for seed in seeds(3000).chain([4452, 14_247, 17_297, 1_010_027]) {
         let commands = [&["INCRBY a U"], &["SADD a U"]][seed as usize % 2];
@@ -621,6 +634,7 @@ fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back() {
     for seed in seeds(3000).chain([4131]) {
         let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
@@ -695,6 +709,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_some_have_lapsed() {
     let (mut refills, seeds) = (0, seeds(4000));
     for seed in seeds.clone().chain([16_100, 3_046_860, 457_431_655, 625_267_124]) {
@@ -707,6 +722,7 @@ fn regions_agree_after_some_have_lapsed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn a_region_that_has_lapsed_keeps_what_it_has_added() {
     for seed in seeds(4500).chain([1_006_403, 1_030_360, 3_036_502]) {
         let (commands, is_mutual) =
@@ -718,6 +734,7 @@ fn a_region_that_has_lapsed_keeps_what_it_has_added() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_once_evicted_keys_are_recalled() {
     let (mut evicted, seeds) = (0, seeds(3000));
     for seed in seeds.clone().chain([9586, 55_077]) {
@@ -730,6 +747,7 @@ fn regions_agree_once_evicted_keys_are_recalled() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn an_eviction_takes_nothing_from_a_region_that_keeps_the_key() {
     for seed in seeds(1500) {
         let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
@@ -743,6 +761,7 @@ fn an_eviction_takes_nothing_from_a_region_that_keeps_the_key() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_stamps_from_the_future_are_replaced() {
     for seed in seeds(3000) {
         let mut history = History::new(seed, None);

@@ -7,6 +7,7 @@ use crate::testing::Runner;
 use crate::{Outcome, Rng};
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn every_write_reaches_the_other_region_and_the_replicas() {
     const LINES: usize = 60;
     let (table, mut changes) = (Runner::hot().engine.table, 0);

@@ -191,6 +191,7 @@ pub(super) fn world_for(seed: u64) -> World {
 
 /// Whoever writes has all earlier writes, while the third region gets them in any order.
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn writes_that_have_seen_each_other_come_to_what_one_server_has() {
     let has_models = |family: &&&[&str]| {
         ["ARSET", "VADD", "JSON", "BF", "HSET"].iter().any(|own| family[0].starts_with(own))
@@ -222,6 +223,7 @@ fn writes_that_have_seen_each_other_come_to_what_one_server_has() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_and_their_replicas_agree_after_any_history() {
     for seed in seeds() {
         let mut world = world_for(seed);

@@ -179,6 +179,7 @@ fn commands_in(start: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn only_the_commands_that_the_manual_names_write_nothing_where_they_find_their_own_value() {
     let (mut world, mut silent, mut tried) = (World::new(2), BTreeSet::new(), BTreeSet::new());
     lines_of_each_write(|spec, lines| {

@@ -70,16 +70,19 @@ fn agree(commands: &[&str], writers: u64) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_write_one_series_agree() {
     agree(&[WRITES, RULES, RETENTIONS, OF_KEYS].concat(), 3);
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_change_retentions_and_delete_the_newest_samples_agree() {
     agree(&[RETENTIONS, &RULES[..1]].concat(), 3);
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_empty_a_series_which_another_has_deleted_agree() {
     let emptying =
         ["DEL K", "TS.DEL K - +", "TS.ALTER K LABELS", "TS.ALTER K RETENTION 0", "TS.DELETERULE a b"];
@@ -87,6 +90,7 @@ fn regions_that_empty_a_series_which_another_has_deleted_agree() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_follow_one_writer_take_no_sample_from_it() {
     agree(&[WRITES, RULES, RETENTIONS, RETENTIONS].concat(), 1);
 }

@@ -410,6 +410,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn no_entry_is_lost_or_passed_over_in_any_history() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first: u64 = number("REGIONS_SEED", 0);
