@@ -517,8 +517,12 @@ pub async fn greet<E: Env>(
         if login.is_some() {
             connection.reply().await?;
         }
-        if connection.reply().await?.as_text() != Some(&id.to_string()) {
-            return Err(LinkEnd::Io(io::Error::other("another node answers at its address")));
+        match connection.any_reply().await? {
+            Value::Error(text) if text.starts_with("NOAUTH") || text.starts_with("NOPERM") => {
+                return Err(LinkEnd::Refused(text));
+            }
+            shown if shown.as_text() == Some(&id.to_string()) => {}
+            _ => return Err(LinkEnd::Io(io::Error::other("the server at its address has not shown its id"))),
         }
         let mut has_last_wish = false;
         for command in greeting {
