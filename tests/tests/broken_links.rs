@@ -3,7 +3,7 @@
 use std::time::Duration;
 use tests::cluster_node::ClusterNode;
 use tests::relay::Relay;
-use tests::{Client, Cluster, eventually};
+use tests::{Client, Cluster, eventually, eventually_or};
 
 /// Has `other` look for the client port of `node` at `port`.
 fn announce(node: &ClusterNode, port: u16, other: &ClusterNode) {
@@ -11,21 +11,37 @@ fn announce(node: &ClusterNode, port: u16, other: &ClusterNode) {
     eventually("the port is known", || other.client().text("CLUSTER NODES").contains(&format!(":{port}@")));
 }
 
-#[test]
-fn rename_over_two_shards_keeps_the_value_when_a_connection_breaks() {
+/// Breaks the connection on which RENAME sends a value to the other shard. `expected`: MGET of the old and the new name.
+fn rename_over_a_broken_connection(source_decides: bool, expected: &str) {
     let nodes = Cluster::new().shards(2).start();
-    nodes[0].waits_for("cluster_feature_level", "7");
-    let relay = Relay::start(nodes[1].server.port, Duration::ZERO);
-    announce(&nodes[1], relay.port, &nodes[0]);
-    let router = nodes[0].open_router();
+    // The shard with the lower id decides, and ids are random.
+    let mut shards = [(&nodes[0], "b"), (&nodes[1], "a")];
+    shards.sort_by_key(|(node, _)| node.client().text("CLUSTER MYSHARDID"));
+    if !source_decides {
+        shards.reverse();
+    }
+    let [(source, old), (target, new)] = shards;
+    source.waits_for("cluster_feature_level", "7");
+    let relay = Relay::start(target.server.port, Duration::ZERO);
+    announce(target, relay.port, source);
+    let router = source.open_router();
     let mut client = Client::connect(router).unwrap();
-    client.ok("SET b the-only-copy");
+    client.ok(&format!("SET {old} the-only-copy"));
     relay.break_at(b"the-only-copy", 1);
     // The client may be disconnected.
-    _ = client.try_call(&["RENAME", "b", "a"]);
-    eventually("the value has its new name", || {
-        Client::connect(router).unwrap().run("MGET b a") == "(nil) the-only-copy"
-    });
+    _ = client.try_call(&["RENAME", old, new]);
+    let values = || Client::connect(router).unwrap().run(&format!("MGET {old} {new}"));
+    eventually_or("the value has the expected name", || values() == expected, values);
+}
+
+#[test]
+fn rename_over_two_shards_is_repeated_when_a_connection_breaks_before_the_decision() {
+    rename_over_a_broken_connection(true, "(nil) the-only-copy");
+}
+
+#[test]
+fn rename_over_two_shards_changes_nothing_when_the_decision_does_not_arrive() {
+    rename_over_a_broken_connection(false, "the-only-copy (nil)");
 }
 
 #[test]
