@@ -136,17 +136,18 @@ pub async fn is_written<E: Env>(
 ) -> Result<bool> {
     let is_log = |name: &&Name| matches!(name.kind, Kind::Log { .. });
     let logs = BTreeSet::from_iter(known.iter().filter(is_log));
-    let Some(newest) = logs.iter().max_by_key(|log| log.stamp) else { return Ok(false) };
-    // The other's interval may be longer than ours.
-    let before = logs
-        .iter()
-        .filter(|log| log.term == newest.term && log.stamp < newest.stamp)
-        .map(|log| log.stamp)
-        .max();
-    let seen = Duration::from_millis(before.map_or(0, |before| newest.stamp - before)).min(STILL / 3);
-    let time = (3 * interval.max(seen)).max(Duration::from_secs(1));
-    if (place.env.now().wall.0 as u64).saturating_sub(newest.stamp) <= (time + STILL).as_millis() as u64 {
-        tokio::time::sleep(time).await;
+    if let Some(newest) = logs.iter().max_by_key(|log| log.stamp) {
+        // The other's interval may be longer than ours.
+        let before = logs
+            .iter()
+            .filter(|log| log.term == newest.term && log.stamp < newest.stamp)
+            .map(|log| log.stamp)
+            .max();
+        let seen = Duration::from_millis(before.map_or(0, |before| newest.stamp - before)).min(STILL / 3);
+        let time = (3 * interval.max(seen)).max(Duration::from_secs(1));
+        if (place.env.now().wall.0 as u64).saturating_sub(newest.stamp) <= (time + STILL).as_millis() as u64 {
+            tokio::time::sleep(time).await;
+        }
     }
     let now = place.names(prefix).await?;
     let mut new =

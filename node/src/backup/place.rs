@@ -124,8 +124,10 @@ impl<E: Env> Place<E> {
             return Ok(());
         };
         let bytes = self.call(move |store| store.get(&newest.to_string())).await;
-        if object::is_encrypted(&bytes.map_err(|error| failed(&format!("{newest} cannot be read"), &error))?)
-        {
+        let unknown = format!(
+            "The backup may be encrypted. Make {newest} readable, or set another backup-to. The store says"
+        );
+        if object::is_encrypted(&bytes.map_err(|error| failed(&unknown, &error))?) {
             return Err(Error::Local(
                 "The backup is encrypted, and this node has no key. Set backup-key-file, or give it another backup-to".into(),
             ));
@@ -233,13 +235,15 @@ mod tests {
     #[tokio::test]
     async fn a_writer_is_noticed_however_old_the_first_listing_is() {
         let logs = [0, 1, 2].map(|from| Kind::Log { from, to: from + 1, has_flush: false });
-        let place = place_with(vec![logs[..1].to_vec(), logs[..1].to_vec(), logs.to_vec()]);
-        // Its stamps are of 1970.
-        let known = place.names(name::ROOT).await.unwrap();
-        for has_grown in [false, true] {
-            let is_written =
-                crate::backup::owner::is_written(&place, name::ROOT, &known, std::time::Duration::ZERO);
-            assert_eq!(is_written.await.unwrap(), has_grown);
+        for first in [&logs[..1], &[]] {
+            let place = place_with(vec![first.to_vec(), first.to_vec(), logs.to_vec()]);
+            // Its stamps are of 1970.
+            let known = place.names(name::ROOT).await.unwrap();
+            for has_grown in [false, true] {
+                let is_written =
+                    crate::backup::owner::is_written(&place, name::ROOT, &known, std::time::Duration::ZERO);
+                assert_eq!(is_written.await.unwrap(), has_grown);
+            }
         }
     }
 
