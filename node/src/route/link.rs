@@ -420,6 +420,9 @@ fn make_room(input: &mut Vec<u8>) {
 /// A node that has not answered by then is connected to again. Choice: far above the time in which it counts as failed.
 pub(super) const GREETING_SILENCE: Duration = Duration::from_secs(60);
 
+/// How the errors begin with which a server turns a connection away. Clients get them, since only an operator can help.
+const TURNED_AWAY: [&str; 4] = ["NOAUTH", "NOPERM", "DENIED", "ERR max number of clients"];
+
 /// Why there is no link.
 pub enum Refused {
     Io(io::Error),
@@ -508,9 +511,6 @@ pub async fn greet<E: Env>(
     let mut commands = Vec::new();
     login.iter().for_each(|command| encode_command(command, &mut commands));
     encode_command(&[&b"CLUSTER"[..], b"MYID"], &mut commands);
-    greeting.iter().for_each(|(Greeting::Need(command) | Greeting::Wish(command))| {
-        encode_command(command, &mut commands)
-    });
     let greet = async {
         let mut connection = peer::connect(shared, &target, GREETING_SILENCE).await?;
         connection.send(&commands).await?;
@@ -518,12 +518,18 @@ pub async fn greet<E: Env>(
             connection.reply().await?;
         }
         match connection.any_reply().await? {
-            Value::Error(text) if text.starts_with("NOAUTH") || text.starts_with("NOPERM") => {
+            Value::Error(text) if TURNED_AWAY.iter().any(|start| text.starts_with(start)) => {
                 return Err(LinkEnd::Refused(text));
             }
             shown if shown.as_text() == Some(&id.to_string()) => {}
             _ => return Err(LinkEnd::Io(io::Error::other("the server at its address has not shown its id"))),
         }
+        // Only now, since a greeting may change data.
+        commands.clear();
+        for Greeting::Need(command) | Greeting::Wish(command) in greeting {
+            encode_command(command, &mut commands);
+        }
+        connection.send(&commands).await?;
         let mut has_last_wish = false;
         for command in greeting {
             match command {

@@ -266,7 +266,8 @@ impl Table {
 
     /// A command by what it was declared as, `name` or `container|name`, whatever clients call it.
     pub fn declared(&self, name: &[u8]) -> Option<&'static Spec> {
-        self.specs.iter().find(|s| s.full_name.as_bytes().eq_ignore_ascii_case(name)).copied()
+        let is_it = |spec: &&'static Spec| spec.full_name.as_bytes().eq_ignore_ascii_case(name);
+        self.by_name(name).filter(is_it).or_else(|| self.specs.iter().copied().find(is_it))
     }
 
     fn add(&mut self, command: &'static Command, parent: Option<&'static Command>) -> &'static Spec {
