@@ -17,7 +17,11 @@ fn packages(options: &str) -> BTreeSet<String> {
 fn each_program_has_the_features_of_the_whole_workspace() {
     // Build scripts and macros have features of their own, which would hide a difference in the first comparison.
     for edges in ["normal,no-proc-macro", "normal,build"] {
-        let all = packages(&format!("--workspace --edges {edges},dev"));
+        let mut all = packages(&format!("--workspace --edges {edges},dev"));
+        // turmoil turns on all features of tokio. In the server they would add a lock that all workers share to each wait for sockets.
+        all.retain(|package| !package.starts_with("tokio "));
+        let programs = packages(&format!("-p node -p cli --edges {edges}"));
+        all.extend(programs.into_iter().filter(|package| package.starts_with("tokio ")));
         for program in ["node", "cli"] {
             let own = packages(&format!("-p {program} --edges {edges}"));
             let different = Vec::from_iter(own.difference(&all));

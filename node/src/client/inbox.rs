@@ -182,6 +182,7 @@ impl WorkerWaker {
         self.is_woken.load(Ordering::Acquire)
     }
     /// `Ready`: it was rung since this was last so.
+    #[inline]
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.take() {
             return Poll::Ready(());

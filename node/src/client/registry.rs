@@ -490,6 +490,7 @@ impl Client {
     }
 
     /// Bytes of its buffers, and of what is kept for it anyway.
+    #[inline]
     pub fn memory_bytes(&self) -> usize {
         const KEPT: usize = 1024;
         let buffers = [

@@ -181,10 +181,12 @@ impl State {
         now.0 < self.lease_until.load(Ordering::Acquire)
     }
     /// The shard changes its primary, and it is not settled who serves it.
+    #[inline]
     pub fn is_changing_role(&self, now: Mono) -> bool {
         now.0 < self.role_changes_until.load(Ordering::Relaxed)
     }
     /// Writes wait, for a planned failover or for a reader that is behind.
+    #[inline]
     pub fn holds_writes(&self) -> bool {
         self.is_paused.load(Ordering::Relaxed) || self.throttle.load(Ordering::Relaxed) != 0
     }

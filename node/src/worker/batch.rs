@@ -107,6 +107,7 @@ impl Item {
 
 impl<E: Env> Batch<E> {
     /// Ends a batch.
+    #[inline]
     pub fn clear(&mut self) {
         let lens = [self.input.len(), self.spans.len(), self.keys.len(), self.items.len()];
         for (peak, len) in self.peak.iter_mut().zip(lens) {

@@ -229,6 +229,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Goes on with a round of expiry between two batches. True: there is more.
+    #[inline]
     pub(super) fn go_on_expiring(self: &Rc<Self>) -> bool {
         if self.expiring.get() > 0 {
             BatchState::with(&self.shared, |batch_state| match self.may_expire(batch_state) {
@@ -240,6 +241,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Goes on filling indexes between two batches. True: there is more.
+    #[inline]
     pub(super) fn go_on_indexing(self: &Rc<Self>) -> bool {
         if self.indexing.get() {
             let has_more = BatchState::with(&self.shared, |batch_state| {
@@ -306,6 +308,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Goes on evicting between two batches. True: there is more.
+    #[inline]
     pub(super) fn go_on_evicting(self: &Rc<Self>) -> bool {
         if self.evicting.take() {
             BatchState::with(&self.shared, |batch_state| self.keep_limit(batch_state));

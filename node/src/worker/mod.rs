@@ -256,6 +256,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// All connections that are ready join the batch before it runs.
+    #[inline]
     fn turn(self: &Rc<Self>) {
         if !self.inbox.is_empty() {
             self.open_letters();
@@ -299,6 +300,7 @@ impl<E: Env> Worker<E> {
         }
     }
 
+    #[inline]
     fn poll_wait(&self, cx: &mut Context<'_>) -> Poll<()> {
         let is_time = match &mut *self.retry.borrow_mut() {
             Retry::At(time) => time.as_mut().poll(cx).is_ready(),
