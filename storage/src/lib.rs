@@ -29,6 +29,8 @@ pub use keyspace::holds::Open as OpenTransaction;
 pub use keyspace::holds::{Hold, Holds};
 pub use keyspace::keyhash::KeyHasher;
 pub use keyspace::label_index::{LabelHash, Linking};
+#[doc(hidden)]
+pub use keyspace::lock_queue;
 pub use keyspace::repair::Loss;
 pub use keyspace::reservation::{KeySet, Reservation};
 pub use keyspace::segment::is_same_key;

@@ -158,6 +158,12 @@ impl Gate {
         true
     }
 
+    pub(super) fn has_patient_reader(&self) -> bool {
+        lock(&self.shared.readers)
+            .iter()
+            .any(|line| line.is_patient && line.inside.load(Ordering::Relaxed) != 0)
+    }
+
     /// Whether a thread has the gate closed, and is not only about to.
     pub fn is_held(&self) -> bool {
         self.shared.is_held.load(Ordering::Relaxed)

@@ -14,6 +14,8 @@ pub(crate) mod keyhash;
 pub(crate) mod label_index;
 mod large_value;
 pub(crate) mod lock;
+#[doc(hidden)]
+pub mod lock_queue;
 #[cfg(test)]
 pub(crate) mod model_test;
 pub(crate) mod prefetch;
@@ -62,6 +64,7 @@ pub struct Keyspace {
     pub(crate) clock: AtomicU32,
     gate: Gate,
     token: Token,
+    lock_queue: Arc<lock_queue::LockQueue>,
     holds: Arc<holds::Holds>,
     json_names: OnceLock<Arc<Names>>,
     reserved: reservation::Reserved,
@@ -145,6 +148,7 @@ impl Keyspace {
             clock: AtomicU32::new(0),
             gate: Gate::default(),
             token: Token::default(),
+            lock_queue: Arc::default(),
             holds: Default::default(),
             json_names: OnceLock::new(),
             reserved: Default::default(),

@@ -78,18 +78,26 @@ impl Keyspace {
     pub unsafe fn lock_beside(
         &self,
         slots: &[Slot],
-        mut hashes: impl Iterator<Item = u64>,
+        hashes: impl Iterator<Item = u64>,
     ) -> Result<Vec<SlotGuard<'_>>, Slot> {
         let lock = |slot: &Slot| self.lock(*slot).or_else(|| self.lock_reserved(*slot)).ok_or(*slot);
         let guards: Vec<_> = slots.iter().map(lock).collect::<Result<_, _>>()?;
         // A reservation does not end while one of its slots is locked here.
-        if let Some(shared) = guards.iter().find(|guard| guard.is_reserved()) {
-            let reserved = self.reserved.0.read().unwrap_or_else(PoisonError::into_inner);
-            if hashes.any(|hash| reserved.iter().any(|keys| keys.contains(hash))) {
-                return Err(shared.slot());
-            }
+        match guards.iter().find(|guard| guard.is_reserved()) {
+            Some(shared) if self.is_any_reserved(hashes) => Err(shared.slot()),
+            _ => Ok(guards),
         }
-        Ok(guards)
+    }
+
+    /// Whether the slot has a reservation, and the keys with these hashes have none.
+    #[doc(hidden)]
+    pub fn is_reserved_for_others(&self, slot: Slot, hashes: impl Iterator<Item = u64>) -> bool {
+        self.line(slot).lock().is_reserved() && !self.is_any_reserved(hashes)
+    }
+
+    fn is_any_reserved(&self, mut hashes: impl Iterator<Item = u64>) -> bool {
+        let reserved = self.reserved.0.read().unwrap_or_else(PoisonError::into_inner);
+        hashes.any(|hash| reserved.iter().any(|keys| keys.contains(hash)))
     }
 
     fn lock_reserved(&self, slot: Slot) -> Option<SlotGuard<'_>> {
