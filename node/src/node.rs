@@ -311,9 +311,9 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
     let (control, control_inbox) = ControlHandle::new(settings.is_cluster);
     let state = State::default();
     state.is_expiring.store(true, Ordering::Relaxed);
-    // For each worker: its own, its long commands', those of a primary's long commands, and its scripts'. Then those of change feeds,
-    // the Lua debugger's, and those of what is carried out again: a primary's stream and the append-only file.
-    let stats = (0..4 * workers + 3).map(|_| Arc::new(Stats::new(table.len()).into())).collect();
+    let stats = (0..=crate::shared::Thread::Stream.index(workers))
+        .map(|_| Arc::new(Stats::new(table.len()).into()))
+        .collect();
     let clock = env.clone();
     let import_folder = crate::config::graph::import_folder(&config).map(|folder| env.disk_of(folder));
     let graphs = Graphs::new(move || clock.now().mono, env.lacks_rule("Q2"));

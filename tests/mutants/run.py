@@ -65,6 +65,12 @@ MUTANTS = {
         "node/engine/src/keys/guests.rs", "let is_here = self.here.contains_key(&cold.place);",
         "if ON && let Some((_, guest)) = self.here.pop_first() { self.here.insert(cold.place, guest); } OLD",
         "a_value_from_an_old_place_does_not_count"),
+    "reply-outlives-its-lease": (
+        "node/src/shared/held_replies.rs", "!ending.has_lost_lease", "(OLD || ON)",
+        "a_reply_waits_for_what_it_shows_and_ends_with_its_term"),
+    "reply-outlives-its-term": (
+        "node/src/shared/held_replies.rs", "released.term != ending.term", "OLD && !ON",
+        "a_reply_waits_for_what_it_shows_and_ends_with_its_term"),
     "commands-overtake-a-parked-one": (
         "node/src/worker/run.rs", "for item in &batch.items[items] {",
         "for item in batch.items[items.clone()].iter().cycle().skip(usize::from(ON)).take(items.len()) {",

@@ -440,3 +440,25 @@ fn a_transaction_gets_its_values_while_a_reader_of_a_large_one_waits_for_its_slo
     node.server.signal(libc::SIGCONT);
     assert_eq!([router.receive_text(), router.receive_text(), reader.receive_text()], ["HELD", "y", "x"]);
 }
+
+#[test]
+fn scripts_that_wait_for_each_other_get_their_values_from_flash() {
+    let server = Server::start(TIER);
+    write(&server, "SET", ALL, value);
+    let mut client = server.client();
+    let keys =
+        ALL.map(|i| format!("key:{i}")).filter(|key| client.run(&format!("OBJECT TIER {key}")) == "flash");
+    let keys = Vec::from_iter(keys.take(3));
+    let mut holder = crate::turns::halt(&server, "shared", 0);
+    let waiters = Vec::from_iter(keys.iter().map(|key| {
+        let mut waiter = server.client();
+        waiter.send(&["EVAL", "return #redis.call('GET', KEYS[2])", "2", "shared", key]).unwrap();
+        waiter
+    }));
+    tests::eventually("all wait", || client.text("CLIENT LIST").matches("cmd=eval").count() == 4);
+    client.ok("SUBSCRIBE go");
+    assert_eq!(holder.receive_text(), "2");
+    for mut waiter in waiters {
+        assert_eq!(waiter.receive_text(), "10000");
+    }
+}

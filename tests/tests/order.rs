@@ -223,17 +223,82 @@ fn no_message_follows_the_reply_that_ends_its_subscription() {
 #[test]
 fn a_time_to_live_begins_after_the_wait_for_a_script() {
     // KEYS takes the global lock.
-    const SCRIPT: &str = "redis.call('KEYS', '*') redis.call('PUBLISH', 'begun', '')
+    const SCRIPT: &str = "redis.call('KEYS', '*')
         local begun = os.clock() while os.clock() - begun < 0.5 do end";
     let server =
         Server::start(&["--workers", "4", "--workers-active", "4", "--busy-reply-threshold", "60000"]);
     let (mut slow, mut listener, mut locker) = (server.client(), server.client(), server.client());
-    listener.ok("SUBSCRIBE begun");
     locker.ok("SET before 1 PX 1000000");
+    listener.ok("MONITOR");
     slow.send(&["EVAL", SCRIPT, "0"]).unwrap();
     listener.receive().unwrap();
     locker.ok("SET after 1 PX 1000000");
     let [before, after] =
         ["before", "after"].map(|key| locker.ok(&format!("PEXPIRETIME {key}")).as_int().unwrap());
     assert!(after - before >= 490, "{} ms apart", after - before);
+}
+
+/// The next replies and pushed messages, after these commands in one packet.
+fn after(client: &mut Client, commands: &str, count: usize) -> Vec<String> {
+    client.send_raw(format!("{commands}\n").as_bytes()).unwrap();
+    (0..count).map(|_| client.receive_text()).collect()
+}
+
+#[test]
+fn the_first_client_that_tracks_hears_of_a_write_in_the_same_pipeline() {
+    let seen = after(&mut start().client(), "HELLO 3\nCLIENT TRACKING ON\nGET k\nINCR k\nPING", 6);
+    assert_eq!(seen[3..], ["1", "invalidate k", "PONG"]);
+    let seen =
+        after(&mut start().client(), "HELLO 3\nMULTI\nCLIENT TRACKING ON\nGET k\nINCR k\nEXEC\nPING", 8);
+    assert_eq!(seen[5..], ["OK (nil) 1", "invalidate k", "PONG"]);
+}
+
+#[test]
+fn a_client_of_the_router_hears_of_its_own_write_with_the_reply() {
+    let nodes = tests::Cluster::new().shards(2).start();
+    let mut client = Client::connect(nodes[0].open_router()).unwrap();
+    client.send_raw(b"HELLO 3\nCLIENT TRACKING ON\nGET a\nINCR a\nGET b\n").unwrap();
+    // The router invalidates all keys when it has begun to listen.
+    let seen = std::iter::repeat_with(|| client.receive_text()).filter(|text| text != "invalidate (nil)");
+    assert_eq!(Vec::from_iter(seen.skip(2).take(4)), ["(nil)", "1", "invalidate a", "(nil)"]);
+}
+
+#[test]
+fn messages_follow_the_protocol_of_their_subscriber() {
+    let server = start();
+    let mut client = server.client();
+    after(&mut client, "HELLO 3\nSUBSCRIBE news\nHELLO 2", 3);
+    server.run("PUBLISH news x");
+    assert!(matches!(client.receive().unwrap(), Value::Array(_)));
+}
+
+#[test]
+fn the_messages_of_a_script_leave_together_at_its_end() {
+    let server = Server::start(&["--workers", "4", "--notify-keyspace-events", "K$"]);
+    let (mut script, mut listener) = (server.client(), server.client());
+    after(&mut listener, "SUBSCRIBE news __keyspace@0__:k", 2);
+    script
+        .send(&[
+            "EVAL",
+            &format!("redis.call('PUBLISH', 'news', 'first') {}", crate::turns::HALTING),
+            "1",
+            "k",
+        ])
+        .unwrap();
+    tests::eventually("the script has written", || server.run("DBSIZE") == "1");
+    server.run("PUBLISH news other");
+    let event = "message __keyspace@0__:k incrby";
+    let expected = ["message news other", "subscribe go 3", "message news first", event, event];
+    assert_eq!(after(&mut listener, "SUBSCRIBE go", 5), expected);
+}
+
+#[test]
+fn a_replica_keeps_the_order_of_events_and_messages() {
+    let (primary, replica) = (start(), Server::start(&["--notify-keyspace-events", "E$"]));
+    replica.replicate(&primary);
+    replica.catch_up(&primary);
+    let mut listener = replica.client();
+    after(&mut listener, "SUBSCRIBE news __keyevent@0__:set", 2);
+    after(&mut primary.client(), "MULTI\nSET k 1\nPUBLISH news x\nEXEC", 4);
+    assert_eq!([(); 2].map(|()| listener.receive_text()), ["message __keyevent@0__:set k", "message news x"]);
 }

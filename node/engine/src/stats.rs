@@ -104,6 +104,13 @@ impl Stats {
         times.map_or_else(|| vec![0; BUCKETS], |t| t.iter().map(|n| n.load(Ordering::Relaxed)).collect())
     }
 
+    /// How many keys its commands have looked up.
+    #[doc(hidden)]
+    #[inline]
+    pub fn lookups(&self) -> u64 {
+        self.hits.get() + self.misses.get()
+    }
+
     /// This worker's part of the keys that are watched now.
     pub fn watched_keys(&self) -> usize {
         Arc::strong_count(&self.watched) - 1

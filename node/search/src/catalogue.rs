@@ -33,6 +33,7 @@ pub struct Catalogue {
     names: RwLock<Names>,
     changes: AtomicU64,
     is_behind: AtomicBool,
+    is_changing: AtomicBool,
     common: Arc<Common>,
     /// The place among all indexes of the one that background work is at. Held during a step.
     turn: Mutex<usize>,
@@ -204,6 +205,15 @@ impl Catalogue {
     }
     pub fn set_behind(&self, is_behind: bool) {
         self.is_behind.store(is_behind, Ordering::Release);
+    }
+    /// Whether decided definitions wait for the global lock. Search commands wait with them.
+    #[doc(hidden)]
+    pub fn is_changing(&self) -> bool {
+        self.is_changing.load(Ordering::Acquire)
+    }
+    #[doc(hidden)]
+    pub fn set_changing(&self, is_changing: bool) {
+        self.is_changing.store(is_changing, Ordering::Release);
     }
     /// `Err`: there may be no further index.
     pub fn check_room(&self) -> Result<()> {

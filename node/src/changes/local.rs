@@ -2,8 +2,8 @@
 
 use super::round::Verdict;
 use crate::env::Env;
-use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
+use crate::shared::{Shared, Thread};
 use crate::worker::host::CronHost;
 use engine::{Args, Local, Outcome, Session};
 use proto::resp::Reply;
@@ -28,13 +28,14 @@ impl LocalClient {
             return Verdict::Failed("ERR DB index is out of range".into());
         }
         let (mut host, mut out) = (CronHost { shared, inbox: &shared.inboxes[0] }, Reply::new(false));
-        let (spec, stats) =
-            (shared.engine.table.resolve_replayed(args), &shared.stats[4 * shared.inboxes.len()]);
+        let (spec, stats) = (shared.engine.table.resolve_replayed(args), shared.stats_of(Thread::Changes));
         (self.session.db, self.local.ticked) = (db, shared.env.ticks()());
         let outcome = BatchState::with(shared, |state| {
             let mut context = state.exec_context(shared, stats, &mut self.local, &mut host, None);
             engine::execute(&mut context, &mut self.session, &spec, args, None, &mut out)
         });
+        // Its next attempt may be far off.
+        self.session.leave_lock_queue();
         match (outcome, out.as_bytes().strip_prefix(b"-")) {
             (Outcome::Done, None) => Verdict::Delivered,
             (Outcome::Done, Some(error)) => Verdict::Failed(String::from_utf8_lossy(error).trim_end().into()),

@@ -144,6 +144,9 @@ impl<S> WorkerInbox<S> {
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
+    pub(crate) fn len(&self) -> usize {
+        self.messages.len()
+    }
     pub fn take(&self) -> Option<WorkerMessage<S>> {
         self.messages.pop()
     }
@@ -261,8 +264,6 @@ pub struct Done {
     pub(crate) is_void: bool,
     /// The connection ends behind the reply.
     pub(crate) is_last: bool,
-    /// It is done; else it has to wait, and nothing was done.
-    pub(crate) has_ended: bool,
     /// Has to be written before the client is answered.
     pub(crate) emptied: Option<Emptied>,
     /// The command has not run, and the router is to send it on.
@@ -282,7 +283,6 @@ impl Done {
             term: 0,
             is_void: false,
             is_last: false,
-            has_ended: false,
             emptied: None,
             unrun: None,
             errand: None,

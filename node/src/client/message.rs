@@ -17,16 +17,31 @@ pub struct Messages(Arc<AtomicUsize>);
 #[derive(Clone)]
 pub struct Message(Arc<Held>);
 
+/// Who may still get a message when it reaches its connection. The client may have changed its mode since.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// No check is needed. A channel's messages are posted under the lock that ends a subscription.
+    Anybody,
+    Tracker,
+    /// The target of CLIENT TRACKING REDIRECT.
+    Redirect,
+    Monitor,
+}
+
 struct Held {
+    audience: Audience,
     bytes: Vec<u8>,
     is_counted: AtomicBool,
     all: Messages,
 }
 
 impl Messages {
-    pub fn make(&self, mut bytes: Vec<u8>) -> Message {
+    pub fn make(&self, bytes: Vec<u8>) -> Message {
+        self.make_for(Audience::Anybody, bytes)
+    }
+    pub(crate) fn make_for(&self, audience: Audience, mut bytes: Vec<u8>) -> Message {
         bytes.shrink_to(bytes.len() + FRAME_BYTES);
-        Message(Arc::new(Held { bytes, is_counted: AtomicBool::new(false), all: self.clone() }))
+        Message(Arc::new(Held { audience, bytes, is_counted: AtomicBool::new(false), all: self.clone() }))
     }
     pub fn held_bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
@@ -34,6 +49,24 @@ impl Messages {
 }
 
 impl Message {
+    #[inline]
+    pub(crate) fn is_for(&self, session: &engine::Session) -> bool {
+        match self.0.audience {
+            Audience::Anybody => true,
+            Audience::Tracker => session.is_resp3 && session.tracking().is_some(),
+            Audience::Redirect if self.is_resp3() => session.is_resp3,
+            Audience::Redirect => !session.is_resp3 && session.is_subscribed(),
+            Audience::Monitor => session.is_monitor,
+        }
+    }
+    /// Whether it was made for a subscription in this protocol.
+    pub(crate) fn is_of_subscription(&self, is_resp3: bool) -> bool {
+        self.0.audience == Audience::Anybody && self.is_resp3() == is_resp3
+    }
+    fn is_resp3(&self) -> bool {
+        self.starts_with(b">")
+    }
+
     /// It waits for a client: it counts until the last connection is done with it.
     pub fn count(&self) {
         if !self.0.is_counted.swap(true, Ordering::Relaxed) {

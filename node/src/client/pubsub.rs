@@ -9,7 +9,7 @@ use engine::text::glob;
 use proto::resp::Reply;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The three name spaces of subscriptions.
@@ -74,6 +74,8 @@ pub struct PubSub {
     tables: ShardedLock<Tables>,
     /// Held while a message is handed out, so that all subscribers get messages in the same order.
     delivering: Mutex<()>,
+    /// A [`Publisher`] holds `delivering`.
+    is_delivering: AtomicBool,
     /// Subscriptions of the router's clients that may be about keyspace events.
     to_events: AtomicUsize,
 }
@@ -109,7 +111,22 @@ impl PubSub {
     }
 
     pub fn unsubscribe(&self, space: Space, name: &[u8], client: u64) {
-        let mut tables = self.write();
+        self.remove(&mut self.write(), space, name, client);
+    }
+
+    /// Ends these subscriptions of a client at one moment.
+    pub(crate) fn unsubscribe_all(&self, client: u64, subscriptions: &Subscriptions) {
+        let mut tables: Option<ShardedLockWriteGuard<Tables>> = None;
+        for (space, names) in
+            [Space::Channel, Space::Pattern, Space::Sharded].into_iter().zip(&subscriptions.spaces)
+        {
+            for name in names {
+                self.remove(tables.get_or_insert_with(|| self.write()), space, name, client);
+            }
+        }
+    }
+
+    fn remove(&self, tables: &mut Tables, space: Space, name: &[u8], client: u64) {
         let table = &mut tables.spaces[space as usize];
         if let Some(receivers) = table.get_mut(name) {
             let removed = receivers.remove(&client);
@@ -155,47 +172,29 @@ impl PubSub {
         budget: &Budget,
         deliver: &mut dyn FnMut(&Receiver, Message),
     ) -> Result<usize, TooSlow> {
-        self.publish_to_groups(space, channel, message, messages, budget, &mut |group, message| {
+        self.publisher().publish(space, channel, message, messages, budget, &mut |group, message| {
             group.iter().for_each(|receiver| deliver(receiver, message.clone()));
         })
     }
 
-    /// As [`PubSub::publish_within`]. `deliver` gets all receivers of the same bytes at once.
-    pub(crate) fn publish_to_groups(
-        &self,
-        space: Space,
-        channel: &[u8],
-        message: &[u8],
-        messages: &Messages,
-        budget: &Budget,
-        deliver: &mut dyn FnMut(&[&Receiver], Message),
-    ) -> Result<usize, TooSlow> {
-        let tables = self.read();
-        let patterns = match space {
-            Space::Channel => tables.patterns_of(channel, budget)?,
-            _ => Vec::new(),
-        };
-        let subscribers = tables.spaces[space as usize].get(channel);
-        if subscribers.is_none() && patterns.is_empty() {
-            return Ok(0);
-        }
-        let _delivering = self.hold_deliveries();
-        let mut count = 0;
-        let mut send = |receivers: &BTreeMap<u64, Receiver>, pattern: Option<&[u8]>| {
-            let mut groups: [SmallVec<[&Receiver; 32]>; 2] = Default::default();
-            for receiver in receivers.values().filter(|r| !r.client.is_killed()) {
-                groups[usize::from(receiver.is_resp3)].push(receiver);
+    pub(crate) fn publisher(&self) -> Publisher<'_> {
+        Publisher { pubsub: self, delivering: None, tables: self.read() }
+    }
+
+    /// Whether some inboxes may have a message that others still lack.
+    pub(crate) fn is_delivering(&self) -> bool {
+        self.is_delivering.load(Ordering::Acquire)
+    }
+
+    /// Has all subscriptions of a client use another protocol from one moment on.
+    pub(crate) fn set_protocol(&self, client: u64, subscriptions: &Subscriptions, is_resp3: bool) {
+        for (table, names) in self.write().spaces.iter_mut().zip(&subscriptions.spaces) {
+            for name in names {
+                if let Some(receiver) = table.get_mut(name).and_then(|receivers| receivers.get_mut(&client)) {
+                    receiver.is_resp3 = is_resp3;
+                }
             }
-            for group in groups.iter().filter(|group| !group.is_empty()) {
-                deliver(group, messages.make(encode(space, channel, pattern, message, group[0].is_resp3)));
-                count += group.len();
-            }
-        };
-        if let Some(receivers) = subscribers {
-            send(receivers, None);
         }
-        patterns.into_iter().for_each(|(pattern, receivers)| send(receivers, Some(pattern)));
-        Ok(count)
     }
 
     /// How many clients would get a message, without the routers that listen here.
@@ -238,6 +237,65 @@ impl PubSub {
     /// Number of different names with a subscriber.
     pub fn len(&self, space: Space) -> usize {
         self.read().spaces[space as usize].len()
+    }
+}
+
+/// Hands out messages in one step: nobody subscribes, unsubscribes or publishes between them.
+pub(crate) struct Publisher<'a> {
+    pubsub: &'a PubSub,
+    /// It is taken at the first message that has a receiver.
+    delivering: Option<MutexGuard<'a, ()>>,
+    tables: ShardedLockReadGuard<'a, Tables>,
+}
+
+impl Publisher<'_> {
+    /// As [`PubSub::publish_within`]. `deliver` gets all receivers of the same bytes at once.
+    pub(crate) fn publish(
+        &mut self,
+        space: Space,
+        channel: &[u8],
+        message: &[u8],
+        messages: &Messages,
+        budget: &Budget,
+        deliver: &mut dyn FnMut(&[&Receiver], Message),
+    ) -> Result<usize, TooSlow> {
+        let tables = &self.tables;
+        let patterns = match space {
+            Space::Channel => tables.patterns_of(channel, budget)?,
+            _ => Vec::new(),
+        };
+        let subscribers = tables.spaces[space as usize].get(channel);
+        if subscribers.is_none() && patterns.is_empty() {
+            return Ok(0);
+        }
+        if self.delivering.is_none() {
+            self.delivering = Some(self.pubsub.hold_deliveries());
+            self.pubsub.is_delivering.store(true, Ordering::Release);
+        }
+        let mut count = 0;
+        let mut send = |receivers: &BTreeMap<u64, Receiver>, pattern: Option<&[u8]>| {
+            let mut groups: [SmallVec<[&Receiver; 32]>; 2] = Default::default();
+            for receiver in receivers.values().filter(|r| !r.client.is_killed()) {
+                groups[usize::from(receiver.is_resp3)].push(receiver);
+            }
+            for group in groups.iter().filter(|group| !group.is_empty()) {
+                deliver(group, messages.make(encode(space, channel, pattern, message, group[0].is_resp3)));
+                count += group.len();
+            }
+        };
+        if let Some(receivers) = subscribers {
+            send(receivers, None);
+        }
+        patterns.into_iter().for_each(|(pattern, receivers)| send(receivers, Some(pattern)));
+        Ok(count)
+    }
+}
+
+impl Drop for Publisher<'_> {
+    fn drop(&mut self) {
+        if self.delivering.is_some() {
+            self.pubsub.is_delivering.store(false, Ordering::Release);
+        }
     }
 }
 

@@ -3,8 +3,8 @@
 //! Keys that a client has read stand in a table under its id, in parts that are locked by themselves; the first change takes
 //! them out and tells. Clients in broadcast mode stand under their prefixes instead. Both happen while the keys' slots are
 //! locked, so that a client that reads a value is in the table before another command changes it, and a change is told before
-//! any command reads what it left. Messages go through the inbox of the client's worker, after the reply of the command that is
-//! running there.
+//! any command reads what it left. Messages go through the inbox of the client's worker, which puts them in order with
+//! the replies.
 //!
 //! Invariant: while no client tracks keys nothing is remembered, and a command pays one branch.
 
@@ -173,6 +173,25 @@ impl Tracking {
         self.key_bytes.fetch_sub(key.len() + KEY_BYTES, Ordering::Relaxed);
         self.items.fetch_sub(ids.len(), Ordering::Relaxed);
         ids
+    }
+
+    /// Takes one client out of the readers of a key. False: it was none.
+    pub(crate) fn forget_reader(&self, client: u64, key: &[u8]) -> bool {
+        let mut part = lock(self.part(key));
+        let Some(ids) = part.get_mut(key).filter(|ids| ids.contains(&client)) else { return false };
+        ids.retain(|id| *id != client);
+        self.items.fetch_sub(1, Ordering::Relaxed);
+        true
+    }
+
+    /// Runs `begin` if some client tracks, and keeps [`Tracking::is_on`] true meanwhile.
+    pub(crate) fn while_on<R>(&self, begin: impl FnOnce() -> R) -> Option<R> {
+        self.count
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| (count > 0).then_some(count + 1))
+            .ok()?;
+        let result = begin();
+        self.count.fetch_sub(1, Ordering::Relaxed);
+        Some(result)
     }
 
     pub(crate) fn clear(&self) {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Ownership;
+use storage::lock_queue::Ticket;
 
 /// Clients wait for so long, at most, until who got slots knows it. Choice: news of a version take some milliseconds.
 const HEIR_PATIENCE: Duration = Duration::from_millis(20);
@@ -28,6 +29,7 @@ struct Draining {
     is_matched: bool,
     /// No worker is any more in the middle of what waits now.
     is_quiet: bool,
+    ticket: Ticket,
 }
 
 /// See the module's head.
@@ -217,7 +219,8 @@ impl<E: Env> Roles<E> {
     /// Stops writes until a replica has everything.
     pub fn drain(&mut self, to: Option<NodeId>, now: Mono) {
         self.shared.state.is_paused.store(true, Ordering::SeqCst);
-        self.draining = Some(Draining { to, began: now, is_matched: false, is_quiet: false });
+        self.draining =
+            Some(Draining { to, began: now, is_matched: false, is_quiet: false, ticket: Ticket::default() });
         self.become_quiet();
     }
 
@@ -261,12 +264,12 @@ impl<E: Env> Roles<E> {
     /// No worker is in the middle of a batch any more once the global lock was exclusive. A script may stay for long, and
     /// a transaction that holds slots has yet to run (F10): the lock is asked for again with each look.
     fn become_quiet(&mut self) {
-        if let Some(draining) = &mut self.draining
-            && !draining.is_quiet
-            && let keyspace = &self.shared.engine.keyspace
-            && keyspace.gate().try_close().is_some_and(|_closed| !keyspace.holds().is_any())
-        {
-            draining.is_quiet = true;
+        let keyspace = &self.shared.engine.keyspace;
+        let Some(draining) = self.draining.as_mut().filter(|draining| !draining.is_quiet) else { return };
+        let Some(closed) = keyspace.close_in_turn(&mut draining.ticket) else { return };
+        (draining.is_quiet, draining.ticket) = (!keyspace.holds().is_any(), Ticket::default());
+        drop(closed);
+        if draining.is_quiet {
             replica::ask_for_last_acks(&self.shared);
         }
     }

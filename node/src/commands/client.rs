@@ -648,13 +648,17 @@ fn parse_tracking<'a, E: Env>(cx: &HostCx<'a, '_, E>) -> Result<TrackingRequest<
 
 fn tracking<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let request = parse_tracking(cx)?;
-    if !cx.shared().tracking.is_on() && !cx.host.is_exclusive && !cx.is_nested() {
-        // No worker is in the middle of a batch that saw no client with tracking.
+    let shared = cx.host.shared;
+    if !on_off(cx)? {
+        stop_tracking(cx);
+    } else if let Some(result) = shared.tracking.while_on(|| start_tracking(cx, &request)) {
+        result?;
+    } else if cx.host.is_exclusive || cx.is_nested() {
+        start_tracking(cx, &request)?;
+        // The batches that have begun, this one too, would tell nobody of their writes.
+        shared.state.hints_changed.fetch_add(1, Ordering::Release);
+    } else {
         return Ok(HostOutcome::NeedsGate);
-    }
-    match on_off(cx)? {
-        true => start_tracking(cx, &request)?,
-        false => stop_tracking(cx),
     }
     cx.ok()
 }

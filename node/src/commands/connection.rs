@@ -188,8 +188,7 @@ fn hello<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if let Some(name) = name {
         super::client::set_name(cx, name);
     }
-    cx.session.is_resp3 = is_resp3;
-    cx.out.set_resp3(is_resp3);
+    super::pubsub::set_protocol(cx, is_resp3);
     describe(cx);
     Ok(HostOutcome::Done)
 }
@@ -258,8 +257,7 @@ fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.host.client.notify(None);
     super::pubsub::unsubscribe_all(cx);
     cx.session.db = 0;
-    cx.session.is_resp3 = false;
-    cx.out.set_resp3(false);
+    super::pubsub::set_protocol(cx, false);
     cx.session.is_readonly = false;
     cx.session.is_asking = false;
     cx.session.is_no_touch = false;
@@ -269,9 +267,8 @@ fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     shared.users.begin(cx.session);
     cx.session.user().into_iter().for_each(|user| cx.host.client.set_user(user));
     super::client::set_name(cx, Vec::new());
-    let reply_start = cx.out.len();
     cx.out.simple("RESET");
-    Ok(super::pubsub::reply_after_messages(cx, reply_start))
+    Ok(HostOutcome::Done)
 }
 
 const READONLY: Command = Command {

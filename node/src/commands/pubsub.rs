@@ -1,11 +1,10 @@
 //! Channels: SUBSCRIBE and its kin, PUBLISH, PUBSUB.
 
-use crate::client::inbox::ClientMessage;
 use crate::client::pubsub::{Receiver, Space};
 use crate::cluster::messages::state::Outbox;
 use crate::env::Env;
-use crate::shared::throttle;
 use crate::worker::host::{Functions, HostCx};
+use engine::execute::exec_context::PublishedBy;
 use engine::execute::session::ReplyMode;
 use engine::spec::{Arg, Channels, Command, Group, Handler, KeySpec, acl, channel, flag, key};
 use engine::text::glob;
@@ -220,7 +219,7 @@ fn confirm<E: Env>(cx: &mut HostCx<E>, verb: &str, name: Option<&[u8]>, space: S
 }
 
 fn unsubscribe<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
-    let (verb, reply_start) = (SPACES[space as usize].2, cx.out.len());
+    let verb = SPACES[space as usize].2;
     let names: Vec<Vec<u8>> = match cx.args.len() {
         1 => cx.connection().subscriptions.borrow().spaces[space as usize].iter().cloned().collect(),
         _ => cx.args[1..].iter().map(|n| n.to_vec()).collect(),
@@ -232,34 +231,40 @@ fn unsubscribe<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
         remove(cx, space, &name);
         confirm(cx, verb, Some(&name), space);
     }
-    Ok(reply_after_messages(cx, reply_start))
-}
-
-/// Queues the reply that ends a subscription behind the messages in the worker's inbox. No further message can come: publishers post
-/// under the lock that unsubscribing has taken. A transaction keeps its reply, since only RESP3 allows one to a subscriber.
-pub(super) fn reply_after_messages<E: Env>(cx: &mut HostCx<E>, reply_start: usize) -> HostOutcome {
-    let (shared, client) = (cx.host.shared, cx.host.client);
-    if cx.is_nested() || shared.inbox_of(client).is_empty() {
-        return HostOutcome::Done;
-    }
-    shared.tell(client, ClientMessage::Reply { bytes: cx.out.split_off(reply_start), written: 0 });
-    HostOutcome::Later
+    Ok(HostOutcome::Done)
 }
 
 fn remove<E: Env>(cx: &mut HostCx<E>, space: Space, name: &[u8]) {
     if cx.connection().subscriptions.borrow_mut().remove(space, name) {
         cx.shared().pubsub_at(cx.host.client.door).unsubscribe(space, name, cx.session.id);
         cx.session.subscriptions[space as usize] -= 1;
+        cx.connection().note_ended_subscription(cx.session.is_resp3);
     }
 }
 
 /// Ends all subscriptions without a word.
 pub fn unsubscribe_all<E: Env>(cx: &mut HostCx<E>) {
-    for (space, ..) in SPACES {
-        let names: Vec<Vec<u8>> =
-            cx.connection().subscriptions.borrow().spaces[space as usize].iter().cloned().collect();
-        names.iter().for_each(|name| remove(cx, space, name));
+    let connection = cx.connection();
+    cx.shared()
+        .pubsub_at(cx.host.client.door)
+        .unsubscribe_all(cx.session.id, &connection.subscriptions.take());
+    if cx.session.is_subscribed() {
+        connection.note_ended_subscription(cx.session.is_resp3);
     }
+    cx.session.subscriptions = [0; 3];
+}
+
+/// Changes the protocol of the client's replies and of its pushed messages.
+pub(super) fn set_protocol<E: Env>(cx: &mut HostCx<E>, is_resp3: bool) {
+    if cx.session.is_subscribed() && cx.session.is_resp3 != is_resp3 {
+        let (connection, pubsub) = (cx.connection(), cx.shared().pubsub_at(cx.host.client.door));
+        pubsub.set_protocol(cx.session.id, &connection.subscriptions.borrow(), is_resp3);
+        connection.note_ended_subscription(cx.session.is_resp3);
+    }
+    cx.session.is_resp3 = is_resp3;
+    cx.out.set_resp3(is_resp3);
+    // A later command of the same pipeline may cause an invalidation.
+    cx.host.client.show(cx.session, false);
 }
 
 fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
@@ -289,22 +294,21 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     if is_cluster && channel.len().max(message.len()) > Outbox::PART_BYTES_MAX {
         return Err(Error::text("ERR A message in a cluster must be shorter than 4 GiB"));
     }
+    let outcome =
+        if !is_cluster && shared.feed.is_backlog_on() { HostOutcome::Replayed } else { HostOutcome::Done };
+    if cx.session.is_message_held {
+        let receivers = match space {
+            Space::Sharded => shared.pubsub.count(space, channel),
+            _ => shared.pubsub.receivers(channel)?,
+        };
+        cx.out.int(receivers as i64);
+        return Ok(outcome);
+    }
     let receivers = shared.try_publish(space, channel, message)? as i64;
-    // What is published at a single server's replica does not even reach its primary.
-    let stays_here = !is_cluster && cx.host.batch_state.status.is_replica
-        || cx.session.is_region_link && !cx.session.is_from_region;
-    if space == Space::Channel && !stays_here {
-        crate::regions::messages::offer(shared, channel, message);
-    }
-    if !is_cluster {
-        cx.out.int(receivers);
-        return Ok(if shared.feed.is_backlog_on() { HostOutcome::Replayed } else { HostOutcome::Done });
-    }
-    let outbox = &shared.control.outbox;
-    let backlog = outbox.add(space, channel, message);
+    let backlog = shared.forward(PublishedBy::command(cx.spec, cx.session), channel, message, is_cluster);
     if Outbox::is_full(backlog) && !cx.is_nested() {
         let (reply, is_answered) = (cx.pending_reply(), cx.session.reply_mode == ReplyMode::On);
-        outbox.when_room(move || {
+        shared.control.outbox.when_room(move || {
             reply.answer(|out| {
                 if is_answered {
                     out.int(receivers)
@@ -313,13 +317,9 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
         });
         return Ok(HostOutcome::Later);
     }
-    if Outbox::is_overfull(backlog) {
-        shared.state.set_throttle(throttle::MESSAGES, true);
-        let node = shared.clone();
-        outbox.when_room(move || node.state.set_throttle(throttle::MESSAGES, false));
-    }
+    shared.throttle_for_messages(backlog);
     cx.out.int(receivers);
-    Ok(HostOutcome::Done)
+    Ok(outcome)
 }
 
 fn channels<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {

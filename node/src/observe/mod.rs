@@ -47,6 +47,14 @@ impl<E: Env> Shared<E> {
 
 /// A command ran that took long, or a client monitors.
 pub fn ran<E: Env>(shared: &Shared<E>, client: &Client, ran: &Ran) {
+    note_time(shared, client, ran);
+    if !ran.spec.has(flag::SKIP_MONITOR | flag::ADMIN) {
+        show(shared, client, ran);
+    }
+}
+
+/// Tells SLOWLOG and LATENCY of a command, if it was slow.
+pub(crate) fn note_time<E: Env>(shared: &Shared<E>, client: &Client, ran: &Ran) {
     let settings = shared.settings();
     let us = ran.ticks / shared.counters.ticks_per_us.load(Ordering::Relaxed).max(1);
     if !ran.is_waiting {
@@ -60,15 +68,30 @@ pub fn ran<E: Env>(shared: &Shared<E>, client: &Client, ran: &Ran) {
             shared.observe.events.add(event, shared.env.now().wall.0 / 1000, ms);
         }
     }
-    if !ran.spec.has(flag::SKIP_MONITOR | flag::ADMIN) {
-        show(shared, client, ran);
-    }
 }
 
 /// A command that waited was served, while all commands are told: its own time is not known.
 pub fn was_served<E: Env>(shared: &Shared<E>, client: &Client, spec: &Spec, args: Args) {
     if shared.settings().log_limits[SLOW] == 0 && !spec.has(flag::SKIP_SLOWLOG) {
         log(shared, client, SLOW, spec, args, 0);
+    }
+}
+
+/// Tells COMMANDLOG the bytes of a request and its reply, and HOTKEYS if the command is sampled.
+#[cold]
+pub(crate) fn note_sizes<E: Env>(
+    shared: &Shared<E>,
+    client: &Client,
+    args: Args,
+    bytes: (usize, usize),
+    sample: &mut samples::Sample,
+    now: proto::Mono,
+) {
+    if sample.is_on() {
+        shared.observe.samples.add(sample, bytes, now);
+    }
+    if let Ok(spec) = shared.engine.table.find(args) {
+        was_large(shared, client, spec, args, bytes.0, bytes.1);
     }
 }
 

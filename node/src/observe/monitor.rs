@@ -1,6 +1,7 @@
 //! MONITOR: clients that see each command as it runs.
 
 use crate::client::inbox::{ClientMessage, WorkerMessage};
+use crate::client::message::Audience;
 use crate::client::registry::Client;
 use crate::env::Env;
 use crate::shared::Shared;
@@ -34,7 +35,7 @@ pub fn show<E: Env>(shared: &Shared<E>, client: &Client, ran: &Ran) {
         super::slow_log::quote(arg, &mut line);
     }
     line.extend_from_slice(b"\r\n");
-    let line = shared.messages.make(line);
+    let line = shared.messages.make_for(Audience::Monitor, line);
     for (client, worker) in monitors.iter() {
         shared.inboxes[*worker].post(WorkerMessage::Client(*client, ClientMessage::Push(line.clone())));
     }

@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, io};
 use storage::cold::Named;
+use storage::lock_queue::Ticket;
 use storage::rdb::{Access, Format, Framing, KEYS_AUX, RdbWriter};
 use storage::{Block, ColdPart, GateClosed, Scale, Snapshot, SnapshotOptions, SnapshotPart, Unreadable};
 
@@ -111,20 +112,6 @@ pub trait SnapshotSink {
     }
 }
 
-/// Takes the exclusive global lock. A script may stay inside for long: meanwhile the control thread does its other work, such
-/// as ending the script or the node.
-async fn closed_gate<E: Env>(shared: &Shared<E>) -> GateClosed<'_> {
-    loop {
-        if let Some(closed) = shared.engine.keyspace.gate().try_close() {
-            return closed;
-        }
-        tokio::time::sleep(GATE_PAUSE).await;
-    }
-}
-
-/// Between two attempts to take the exclusive global lock.
-const GATE_PAUSE: Duration = Duration::from_millis(1);
-
 /// Makes a snapshot of now, as soon as no other is in progress, and hands it to `sink` to its end mark. Call it on the
 /// control thread. Dropping the future ends the snapshot.
 pub async fn snapshot<E: Env>(
@@ -144,7 +131,7 @@ pub(super) async fn snapshot_naming<E: Env>(
 ) -> Result<SnapshotDone, SnapshotError> {
     let _turn = shared.persist.snapshots.lock().await;
     let (mut active, start) = {
-        let closed = closed_gate(shared).await;
+        let closed = shared.close_gate_in_turn(Ticket::default()).await;
         let (active, start) = begin(shared, request, &closed);
         sink.begin(&start);
         (active, start)

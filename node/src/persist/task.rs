@@ -13,6 +13,7 @@ use super::snapshot::SnapshotDone;
 use super::thin_base;
 use crate::env::task::spawn_local;
 use crate::shared::Shared;
+use storage::lock_queue::Ticket;
 
 use super::state::{HowToEnd, NO_SAVE, PersistInbox, PersistRequest, ReloadSource};
 use crate::client::inbox::PendingReply;
@@ -554,7 +555,7 @@ impl<E: Env> Persist<E> {
     /// Clients are told that data are loaded: the log's commands pass the gate like theirs.
     async fn reload_log(&mut self, pending_reply: PendingReply<E::Socket>) {
         let shared = self.shared.clone();
-        let closed = shared.close_gate();
+        let closed = shared.close_gate_in_turn(Ticket::default()).await;
         shared.state.is_loading.store(true, Ordering::Relaxed);
         // The stream of a primary goes on when that is over.
         crate::replica::cut_link(&shared);
@@ -597,7 +598,7 @@ impl<E: Env> Persist<E> {
         let shared = self.shared.clone();
         let claim = shared.persist.claims.claim(TEMPORARY).await;
         let turn = shared.persist.snapshots.lock().await;
-        let closed = shared.close_gate();
+        let closed = shared.close_gate_in_turn(Ticket::default()).await;
         let saved = match is_saved {
             true => save_rdb_exclusive(&shared, &claim, &closed, &turn).map(Some),
             false => Ok(None),

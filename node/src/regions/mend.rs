@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use storage::lock_queue::Ticket;
 
 /// A survey waits so long for regions that do not answer. Choice: some round trips, and the pause between two attempts of a link.
 const SURVEY_MAX: Duration = Duration::from_secs(2);
@@ -102,7 +103,11 @@ fn begin_survey<E: Env>(shared: &Shared<E>) {
 }
 
 /// Takes the lost slots a step further. `handing_in`: the task that does so for closed ones.
-pub(super) fn look<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry, handing_in: &mut Option<Task<()>>) {
+pub(super) async fn look<E: Env>(
+    shared: &Arc<Shared<E>>,
+    registry: &Registry,
+    handing_in: &mut Option<Task<()>>,
+) {
     let losses = &shared.regions.data.losses;
     handing_in.take_if(|task| task.0.is_finished() || losses.is_empty());
     if losses.is_empty() {
@@ -128,14 +133,14 @@ pub(super) fn look<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry, handing
                 "Both sides of a network partition have exceeded region-ledger-max. New keys and elements of this region are kept. Its other changes during the partition may be lost, and deleted keys may come back"
             );
         }
-        close(shared);
+        close(shared).await;
     } else if handing_in.is_none() && !losses.at(Stage::Closed).is_empty() && is_surveyed(shared) {
         *handing_in = Some(Task::spawn(hand_in_all(shared.clone())));
     }
 }
 
-fn close<E: Env>(shared: &Shared<E>) {
-    let closed = shared.close_gate();
+async fn close<E: Env>(shared: &Shared<E>) {
+    let closed = shared.close_gate_in_turn(Ticket::urgent()).await;
     shared.regions.data.losses.retain(|_, loss| {
         loss.stage = loss.stage.max(Stage::Closed);
         true

@@ -10,46 +10,17 @@ use super::state::messages::Messages;
 use crate::env::Env;
 use crate::peer::Connection;
 use crate::shared::Shared;
-use engine::text::glob;
-use proto::resp::encode_command;
 use proto::{Mono, lock};
 use regions::Region;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Of the messages that wait for one region. Choice: the hard output limit of a subscriber.
-const BYTES_MAX: usize = 32 << 20;
 /// A message waits at most so long for its region.
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// And so long for the changes that were made before it.
 const CHANGES_WAIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// For a message that a client of this region has published.
-pub(crate) fn offer<E: Env>(shared: &Shared<E>, channel: &[u8], message: &[u8]) {
-    let regions = Some(&shared.regions.data).filter(|regions| regions.is_on());
-    let Some(registry) = regions.and_then(|regions| regions.registry()).filter(|own| own.exchanges()) else {
-        return;
-    };
-    let patterns = shared.config().get("region-channels").to_string();
-    if !patterns.split_whitespace().any(|pattern| glob::matches(pattern.as_bytes(), channel, false)) {
-        return;
-    }
-    let (messages, mut command) = (&shared.regions.messages, Vec::new());
-    encode_command(&[b"PUBLISH", channel, message], &mut command);
-    let (command, mut queues) = (Arc::<[u8]>::from(command), lock(&messages.queues));
-    for region in registry.members().others.iter() {
-        let queue = queues.entry(region).or_default();
-        if queue.bytes >= BYTES_MAX || registry.paused.contains(region) {
-            messages.dropped.fetch_add(1, Relaxed);
-        } else {
-            queue.bytes += command.len();
-            queue.commands.push_back((shared.env.now().mono, command.clone()));
-        }
-    }
-    messages.added.notify_waiters();
-}
 
 impl Messages {
     /// Takes those for a region that were published up to a time. Returns their commands and their number.

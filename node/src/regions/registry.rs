@@ -9,6 +9,7 @@ use engine::regions::{NO_REGION, piece};
 use regions::{Registry, SETTING_PREFIX};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use storage::lock_queue::Ticket;
 
 /// Changes the registry of a node that is in a region. `Err`: the text for a client.
 pub async fn change<E: Env>(
@@ -62,7 +63,7 @@ pub(super) async fn detach_alone<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), 
 
 async fn replace_alone<E: Env>(shared: &Arc<Shared<E>>, next: Option<Registry>) -> Result<(), String> {
     let instant = {
-        let closed = shared.close_gate();
+        let closed = shared.close_gate_in_turn(Ticket::default()).await;
         if shared.state.is_replica.load(Ordering::Acquire) {
             return Err(engine::Error::ReadOnlyReplica.to_string());
         }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::GateReader;
+use storage::lock_queue::Ticket;
 
 const LOOK: Duration = Duration::from_millis(50);
 /// Looks between two counts of the ledgers' memory.
@@ -89,7 +90,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         };
         clock::steer(&shared, registry.as_deref().is_some_and(is_sender));
         if let Some(registry) = &registry {
-            mend::look(&shared, registry, &mut upkeep.handing_in);
+            mend::look(&shared, registry, &mut upkeep.handing_in).await;
             status::note_whole_links(&shared, registry);
         }
         mend::end_start(&shared);
@@ -102,7 +103,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
                 upkeep.renew_phase(registry);
                 upkeep.tidy(registry).await;
             }
-            None if is_serving && shared.regions.data.has_ledgers() => drop_ledgers(&shared),
+            None if is_serving && shared.regions.data.has_ledgers() => drop_ledgers(&shared).await,
             Some(_) if shared.state.is_replica.load(Ordering::Acquire) => upkeep.tidy_as_replica(),
             _ => {}
         }
@@ -116,8 +117,8 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
 }
 
 /// A node of no region has got them from a file, or from its former primary.
-fn drop_ledgers<E: Env>(shared: &Shared<E>) {
-    let _closed = shared.close_gate();
+async fn drop_ledgers<E: Env>(shared: &Shared<E>) {
+    let _closed = shared.close_gate_in_turn(Ticket::default()).await;
     if !shared.regions.data.is_on() && is_serving(shared) && !shared.state.holds_writes() {
         shared.dispose(vec![Box::new(piece::drop_ledgers(&shared.engine, &shared.regions.data))]);
     }

@@ -16,6 +16,7 @@ use crate::shared::Shared;
 use proto::{Epoch, Mono};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use storage::lock_queue::Ticket;
 
 /// What [`begin`] may refuse.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,13 +66,15 @@ fn is_at(replica: &super::state::Replica, host: &str, port: u16) -> bool {
 }
 
 /// Goes on with a planned failover that waits for its replica. On the thread of the links, without the global lock.
-pub(super) fn step<E: Env>(shared: &Shared<E>) {
+pub(super) fn step<E: Env>(shared: &Shared<E>, kept: &mut Ticket) {
+    let mut ticket = std::mem::take(kept);
     let Some(failover) = shared.replication.state().failover.clone() else { return };
     match failover.stage {
         FailoverStage::Begun => {
             // No worker is in the middle of a batch any more that began before writes waited.
             // A script may be, for long: the next look comes soon, until the time for it is up.
-            if shared.engine.keyspace.gate().try_close().is_none() {
+            if shared.engine.keyspace.close_in_turn(&mut ticket).is_none() {
+                *kept = ticket;
                 return;
             }
             set_stage(shared, FailoverStage::WaitingForSync);

@@ -18,7 +18,7 @@ use crate::config::DisklessLoad;
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader, SyncedLog};
-use crate::shared::Shared;
+use crate::shared::{Shared, Thread};
 use engine::feeds::Feeds;
 use engine::script::library::RestorePolicy;
 use engine::slot_state::SlotState;
@@ -377,7 +377,7 @@ fn begin_history<E: Env>(shared: &Shared<E>, (replid, offset): (ReplId, Offset))
     shared.feed.restart(offset);
     shared.restart_release(offset.0);
     // Redis: save points count it.
-    shared.stats.last().expect("the control thread has counters").dirty.add(1);
+    shared.stats_of(Thread::Stream).dirty.add(1);
 }
 
 fn push<E: Env>(loader: &mut RdbLoader<E>, bytes: &[u8], is_last: bool) -> Result<bool, LinkEnd> {

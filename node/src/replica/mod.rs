@@ -76,9 +76,10 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
 const ROUND: Duration = Duration::from_millis(100);
 
 async fn rounds<E: Env>(shared: &Arc<Shared<E>>) {
+    let mut ticket = storage::lock_queue::Ticket::default();
     loop {
         let now = shared.env.now().mono;
-        failover::step(shared);
+        failover::step(shared, &mut ticket);
         let pause = {
             let state = shared.replication.state();
             let wait = state.acks.next_deadline().map(|at| at.since(now));

@@ -5,13 +5,14 @@ use super::shares::Queue;
 use super::transaction::{Across, Stop};
 use crate::client::registry::Client;
 use crate::env::Env;
-use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
+use crate::shared::{Shared, Thread};
 use crate::worker::Worker;
 use crate::worker::host::{HostFns, NodeHost};
-use engine::execute::on_copies::{Conditions, Dumped, Scratch, Verdict};
+use engine::execute::on_copies::{Changes, Conditions, Dumped, Scratch, Verdict};
 use engine::script::Scripts;
-use engine::{Error, Local, Session};
+use engine::stats::Stats;
+use engine::{Error, Local, Ran, Session};
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -83,7 +84,9 @@ impl ScratchThread {
             self.orders.replace(Some(orders));
         }
         let (done, mut answer) = oneshot::channel();
-        self.orders.borrow().iter().zip([(job, done)]).for_each(|(orders, order)| _ = orders.send(order));
+        if let Some(orders) = &*self.orders.borrow() {
+            _ = orders.send((job, done));
+        }
         loop {
             match tokio::time::timeout(LOOK, &mut answer).await {
                 Ok(Ok((verdict, job))) => return Ok((verdict.map_err(|error| refuse(&error))?, job)),
@@ -108,13 +111,13 @@ async fn serve<E: Env>(
 ) {
     let mut scratch = Scratch::new(&shared.engine, scripts, [shared.env.rand(), shared.env.rand()]);
     let mut local = Local::new(shared.env.rand(), shared.inboxes[worker].clone());
+    let stats = shared.stats_of(Thread::Copies(worker));
     while let Some((job, done)) = jobs.recv().await {
         let begun = shared.env.now().mono;
         let verdict = BatchState::with(&shared, |batch_state| {
             let mut host = NodeHost::new(&functions, &shared, &job.client, batch_state);
-            // The copies have counters of their own, so these are only read.
-            let mut context =
-                batch_state.exec_context(&shared, &shared.stats[0], &mut local, &mut host, None);
+            batch_state.start_clocks(&shared, &mut local);
+            let mut context = batch_state.exec_context(&shared, stats, &mut local, &mut host, None);
             context.now.wall.0 = job.now_ms.unwrap_or(context.now.wall.0);
             let copies = Vec::from_iter(job.copies.iter().map(|(db, copy)| (*db, copy)));
             let flow =
@@ -128,9 +131,35 @@ async fn serve<E: Env>(
             };
             scratch.run(&mut context, &mut job.session.lend(), &copies, commands, &job.conditions)
         });
+        if let Ok(Verdict::Ran(changes)) = &verdict {
+            report(&shared, stats, &job, changes);
+        }
         let has_script = job.commands.iter().any(|(spec, _)| spec.has(engine::spec::flag::SCRIPT));
         // A script that was stopped has done a part of its work.
         let is_stopped = has_script && shared.env.now().mono.since(begun) + LOOK / 10 >= patience(&shared);
         _ = done.send((if is_stopped { Err(TOO_SLOW) } else { verdict }, job));
+    }
+}
+
+/// Tells commandstats, SLOWLOG and COMMANDLOG of the commands that no owner sees. The owners count the copying and the writes.
+fn report<E: Env>(shared: &Shared<E>, stats: &Stats, job: &Job, changes: &Changes) {
+    let mut times = changes.times.iter();
+    for (spec, args) in
+        job.commands.iter().filter(|(spec, _)| !spec.is_single_key && !spec.command.keys.is_empty())
+    {
+        let Some(&(_, ticks)) = times.find(|(id, _)| *id == spec.id) else { return };
+        let args = &Vec::from_iter(args.iter().map(Vec::as_slice));
+        let reply: &[u8] = if job.is_command { &changes.reply } else { &[] };
+        stats.ran(spec.id, ticks).failed.add(reply.starts_with(b"-").into());
+        let ran = Ran { spec, args, ticks, db: job.session.db, is_script: false, is_waiting: false };
+        crate::observe::note_time(shared, &job.client, &ran);
+        crate::observe::was_large(
+            shared,
+            &job.client,
+            spec,
+            args,
+            args.iter().map(|arg| arg.len()).sum(),
+            reply.len(),
+        );
     }
 }

@@ -12,7 +12,7 @@ use super::transaction::Across;
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::observe;
-use crate::shared::invalidate::remember;
+use crate::shared::invalidate::{invalidate_own, remember};
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::{Join, Plan, has_parts, wait_of};
@@ -147,11 +147,16 @@ impl<E: Env> Worker<E> {
     ) {
         let mut session = connection.session.borrow_mut();
         let (is_monitored, remembers) = (self.shared.observe.report_ticks() == 0, session.remembers_keys());
-        for (spec, args) in commands.filter(|(spec, _)| is_monitored || remembers || spec.has(flag::SCRIPT)) {
+        let tracks = session.tracking().is_some();
+        for (spec, args) in commands.filter(|(spec, _)| is_monitored || tracks || spec.has(flag::SCRIPT)) {
             let args: &[&[u8]] = &args.iter().map(A::as_ref).collect::<Vec<_>>();
             if is_monitored {
                 let ran = Ran { spec, args, ticks: 0, db: session.db, is_script: false, is_waiting: false };
                 observe::monitor::show(&self.shared, &connection.client, &ran);
+            }
+            if tracks && spec.has(flag::WRITE | flag::SCRIPT) && !spec.has(flag::READONLY) {
+                let places = spec.key_positions(args).unwrap_or_default();
+                invalidate_own(&self.shared, connection.id, &mut places.iter().map(|place| args[*place]));
             }
             if remembers && spec.has(flag::READONLY | flag::SCRIPT) {
                 let places = spec.key_positions(args).unwrap_or_default();

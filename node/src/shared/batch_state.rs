@@ -167,6 +167,23 @@ impl<'a> BatchState<'a> {
         self.view.is_some() && self.status.has_lease && !shared.state.has_lease(shared.env.now().mono)
     }
 
+    /// Takes the exclusive global lock for a client's command. `None`: it is not its turn, or this state holds no more.
+    pub(crate) fn lock_exclusively<'s, E: Env>(
+        &self,
+        shared: &'s Shared<E>,
+        session: &mut engine::Session,
+    ) -> Option<GateClosed<'s>> {
+        shared.engine.keyspace.close_in_turn(&mut session.ticket).filter(|_| !self.is_outdated(&shared.state))
+    }
+
+    /// Sets the clock of LRU and LFU, and begins to time the next command.
+    #[inline]
+    pub(crate) fn start_clocks<E: Env>(&self, shared: &Shared<E>, local: &mut Local) {
+        let is_lfu = self.settings.engine.maxmemory_policy.is_lfu();
+        shared.engine.keyspace.set_clock(engine::keys::lru::fresh(self.now.wall.0, is_lfu));
+        local.ticked = (shared.env.ticks())();
+    }
+
     /// More memory is used than `maxmemory` allows.
     #[inline]
     pub(crate) fn is_short_of_memory<E: Env>(&self, shared: &Shared<E>) -> bool {

@@ -21,7 +21,48 @@ pub mod reply_condition {
     pub const IN_SYNC: usize = 1;
 }
 
+/// What decides when the reply of a command may leave, in whichever way it has run.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Ending {
+    /// The term in which it began.
+    pub term: u64,
+    /// The end of its writes in the replication stream, or 0.
+    pub written: u64,
+    pub shown: Shown,
+    pub has_lost_lease: bool,
+}
+
+/// The writes that a reply may show.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Shown {
+    #[default]
+    Nothing,
+    /// Those of the slots that it has locked, which are in the stream.
+    Committed,
+    /// The same, and those in its worker's stage.
+    Staged,
+    /// Also those in the stages of other workers. DBSIZE and a search see these without locking their slots.
+    Everything,
+}
+
 impl<E: Env> Shared<E> {
+    /// The offset that a reply waits for, and how far replies may leave now. `None`: its client has to be disconnected, because what
+    /// it says may belong to another primary by now (W12).
+    #[inline]
+    pub(crate) fn reply_condition(&self, ending: Ending) -> Option<(u64, Released)> {
+        let until = match ending.shown {
+            _ if !self.state.is_gated.load(Ordering::Acquire) => 0,
+            _ if !self.state.is_read_gated.load(Ordering::Acquire) => ending.written,
+            Shown::Nothing => ending.written,
+            Shown::Committed => self.feed.committed_end().0,
+            Shown::Staged => engine::STAGED,
+            Shown::Everything => self.feed.end().0,
+        };
+        let released = self.released();
+        let is_of_ended_term = released.term != ending.term && (ending.shown != Shown::Nothing || until > 0);
+        (!ending.has_lost_lease && !is_of_ended_term).then_some((until, released))
+    }
+
     /// What may leave now.
     pub fn released(&self) -> Released {
         // In this order: a thread that sees an offset of a later term sees that term as well.
@@ -125,5 +166,31 @@ impl<E: Env> Shared<E> {
         for inbox in self.inboxes.iter() {
             inbox.post(WorkerMessage::Released);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, NodeSettings};
+    use crate::env::Real;
+    use std::sync::Arc;
+
+    #[test]
+    fn a_reply_waits_for_what_it_shows_and_ends_with_its_term() {
+        let (env, config) = (Real::new(Arc::new(storage::MemDisk::new())), Config::default());
+        let settings = NodeSettings::from(&config);
+        let shared = crate::node::build(env, config, settings, 1).0;
+        let ping = Ending::default();
+        let (read, write) = (Ending { shown: Shown::Staged, ..ping }, Ending { written: 7, ..ping });
+        let offsets = || [ping, read, write].map(|ending| Some(shared.reply_condition(ending)?.0));
+        assert_eq!(offsets(), [Some(0); 3]);
+        assert_eq!(shared.reply_condition(Ending { has_lost_lease: true, ..read }), None);
+        shared.hold_for_log(true);
+        assert_eq!(offsets(), [Some(0), Some(0), Some(7)]);
+        shared.hold_all();
+        assert_eq!(offsets(), [Some(0), Some(engine::STAGED), Some(7)]);
+        shared.void_held_replies();
+        assert_eq!(offsets(), [Some(0), None, None]);
     }
 }

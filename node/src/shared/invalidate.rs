@@ -2,7 +2,7 @@
 
 use super::Shared;
 use crate::client::inbox::ClientMessage;
-use crate::client::message::FRAME_BYTES;
+use crate::client::message::{Audience, FRAME_BYTES};
 use crate::client::registry::{Client, Door, state};
 use crate::client::tracking::{PARTS, Tracker, lock, read};
 use crate::env::Env;
@@ -48,6 +48,17 @@ fn told_of_own_keys<E: Env>(shared: &Shared<E>) -> fn(&Tracker) -> bool {
 pub(crate) fn invalidate_routed<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
     tell_readers(shared, by, changed);
     broadcast(shared, by, changed, is_routed);
+}
+
+/// A client of the router sends a write to another node. That node's invalidation would come after the reply, so the client is told here.
+pub(crate) fn invalidate_own<E: Env>(shared: &Shared<E>, client: u64, keys: &mut dyn Iterator<Item = &[u8]>) {
+    let Some(tracker) = shared.tracking.get(client).filter(|tracker| !tracker.is_noloop) else { return };
+    for key in keys {
+        let is_broadcast = tracker.prefixes.iter().any(|prefix| key.starts_with(prefix));
+        if is_broadcast || shared.tracking.forget_reader(client, key) {
+            send(shared, &tracker, &Message::Keys(&[key]));
+        }
+    }
 }
 
 /// As [`invalidate_routed`]: any key of another node may have changed.
@@ -122,7 +133,7 @@ fn broadcast<E: Env>(
         if !direct.is_empty() {
             shared.push_to_all(
                 direct.iter().copied(),
-                shared.messages.make(encode(&Message::Keys(&all), true)),
+                shared.messages.make_for(Audience::Tracker, encode(&Message::Keys(&all), true)),
             );
         }
     }
@@ -183,8 +194,9 @@ fn send_encoded<E: Env>(shared: &Shared<E>, tracker: &Tracker, message: &Message
     let is_resp3 = client.resp.load(Ordering::Relaxed) == 3;
     // RESP2 has no place for what was not asked for.
     if is_resp3 || redirected.is_some() && client.has(state::SUBSCRIBED) {
+        let audience = if redirected.is_some() { Audience::Redirect } else { Audience::Tracker };
         let bytes = encoded[usize::from(is_resp3)]
-            .get_or_insert_with(|| shared.messages.make(encode(message, is_resp3)));
+            .get_or_insert_with(|| shared.messages.make_for(audience, encode(message, is_resp3)));
         shared.tell(client, ClientMessage::Push(bytes.clone()));
     }
 }
@@ -224,5 +236,5 @@ fn tell_broken<E: Env>(shared: &Shared<E>, tracker: &Tracker) {
     out.push(2);
     out.bulk(b"tracking-redir-broken");
     out.int(tracker.redirect as i64);
-    shared.tell(client, ClientMessage::Push(shared.messages.make(out.take())));
+    shared.tell(client, ClientMessage::Push(shared.messages.make_for(Audience::Tracker, out.take())));
 }

@@ -5,14 +5,15 @@ pub mod connect;
 pub mod exclusive;
 pub mod held_replies;
 pub mod invalidate;
+mod publish;
 pub mod tallies;
 
 pub use held_replies::{Released, reply_condition};
 
 use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
 use crate::client::message::Message;
-use crate::client::pubsub::{PubSub, Space, TooSlow};
-use crate::client::registry::{Client, Clients, Door};
+use crate::client::pubsub::PubSub;
+use crate::client::registry::{Client, Clients};
 use crate::config::{Config, NodeSettings};
 use crate::env::Env;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -57,8 +58,7 @@ pub struct Shared<E: Env> {
     /// Clients per worker, for who hands out connections.
     pub load: Vec<AtomicUsize>,
     pub active_workers: crate::worker::active_workers::ActiveWorkers,
-    /// Counters of each worker, then of each worker's side thread, then of as many side threads of a primary's stream, then of the
-    /// debugger's, then of the thread that applies a primary's stream. Each is added to by its thread alone.
+    /// Counters of commands. Each thread adds to its own, which `stats_of` finds.
     pub stats: Vec<Arc<CachePadded<Stats>>>,
     pub counters: Counters,
     pub started: Now,
@@ -143,12 +143,14 @@ pub struct State {
     pub is_expiring: AtomicBool,
     /// Counts moves that took slots from here: a batch that began before the last one knows the slots' owner wrongly.
     pub slots_left: AtomicU64,
-    /// Counts changes of the slots that move key by key, and of the regions: a batch that began before the last one could make a key
-    /// that has left, or that no region gets.
+    /// Counts changes of the slots that move key by key, of the regions, and the first client that tracks keys. A batch that began before
+    /// the last one could make a key that has left, or of which no region or client hears.
     pub hints_changed: AtomicU64,
     /// Until when searches ask as an earlier release does, in microseconds of the monotonic clock.
     pub(crate) plain_searches_until: AtomicU64,
     pub(crate) sharing: crate::cluster::decided::sharing::state::SharingState,
+    pub(crate) pending_indexes: crate::cluster::decided::state::Pending,
+    pub(crate) pending_regions: crate::cluster::decided::state::Pending,
     pub(crate) commits: crate::route::commits::Commits,
     pub(crate) hearing: crate::route::hearing::Hearing,
 }
@@ -189,6 +191,39 @@ impl State {
     #[inline]
     pub fn holds_writes(&self) -> bool {
         self.is_paused.load(Ordering::Relaxed) || self.throttle.load(Ordering::Relaxed) != 0
+    }
+}
+
+/// Who runs commands. A number is below the number of workers.
+#[derive(Clone, Copy)]
+pub(crate) enum Thread {
+    Worker(usize),
+    Side(usize),
+    /// It helps with a primary's stream or the append-only file.
+    Replay(usize),
+    Script(usize),
+    /// The router's, for commands on copies of keys.
+    Copies(usize),
+    Changes,
+    Debugger,
+    /// It applies a primary's stream or the append-only file. It is the last.
+    Stream,
+}
+
+impl Thread {
+    /// Its place in [`Shared::stats`].
+    pub fn index(self, workers: usize) -> usize {
+        let (group, number) = match self {
+            Thread::Worker(number) => (0, number),
+            Thread::Side(number) => (1, number),
+            Thread::Replay(number) => (2, number),
+            Thread::Script(number) => (3, number),
+            Thread::Copies(number) => (4, number),
+            Thread::Changes => (5, 0),
+            Thread::Debugger => (5, 1),
+            Thread::Stream => (5, 2),
+        };
+        group * workers + number
     }
 }
 
@@ -364,110 +399,8 @@ impl<E: Env> Shared<E> {
         }
     }
 
-    /// Sends a message to all subscribers of this node.
-    pub fn publish(&self, space: Space, channel: &[u8], message: &[u8]) -> usize {
-        self.publish_to(|_| true, space, channel, message)
-    }
-    /// As [`Shared::publish`], to those of some ports alone.
-    pub fn publish_to(
-        &self,
-        is_meant: impl Fn(Door) -> bool,
-        space: Space,
-        channel: &[u8],
-        message: &[u8],
-    ) -> usize {
-        self.publish_anyway(&self.pubsub, &|client| is_meant(client.door), space, channel, message)
-    }
-    /// As [`Shared::publish`], for what a client of another node has published. The routers of all nodes get that by themselves.
-    pub fn pass_on(&self, space: Space, channel: &[u8], message: &[u8]) -> usize {
-        self.publish_anyway(&self.pubsub, &|client| !client.is_listener(), space, channel, message)
-    }
-    /// Sends the keyspace event of a write that has run at another node before. Clients of routers have heard it from there.
-    pub(crate) fn repeat_event(&self, channel: &[u8], message: &[u8]) {
-        let is_cluster = self.settings().is_cluster;
-        let is_meant = |client: &Client| !is_cluster || client.door != Door::Router && !client.is_listener();
-        self.publish_anyway(&self.pubsub, &is_meant, Space::Channel, channel, message);
-    }
-    /// As [`Shared::publish`], for a client that can be refused. `Err`: nobody has got the message.
-    pub fn try_publish(&self, space: Space, channel: &[u8], message: &[u8]) -> Result<usize, engine::Error> {
-        self.deliver(&self.pubsub, &|client| !client.is_listener(), space, channel, message)
-            .map_err(|slow| slow.error)
-    }
-    /// As [`Shared::publish`], to those who came by this port.
-    pub fn publish_at(&self, door: Door, space: Space, channel: &[u8], message: &[u8]) -> usize {
-        self.publish_anyway(self.pubsub_at(door), &|_| true, space, channel, message)
-    }
-    /// A subscriber whose pattern takes too long is disconnected, and so knows that it may have missed a message.
-    fn publish_anyway(
-        &self,
-        pubsub: &PubSub,
-        is_meant: &dyn Fn(&Client) -> bool,
-        space: Space,
-        channel: &[u8],
-        message: &[u8],
-    ) -> usize {
-        loop {
-            let slow = match self.deliver(pubsub, is_meant, space, channel, message) {
-                Ok(count) => return count,
-                Err(slow) => slow,
-            };
-            for client in slow.undecided.iter().filter(|client| client.kill()) {
-                let (id, bytes) = (client.id, channel.len());
-                tracing::warn!(
-                    "Client id={id} is disconnected: its pattern takes too long for a channel of {bytes} bytes"
-                );
-                self.tell(client, ClientMessage::Kill { is_soft: false });
-            }
-        }
-    }
-    fn deliver(
-        &self,
-        pubsub: &PubSub,
-        is_meant: &dyn Fn(&Client) -> bool,
-        space: Space,
-        channel: &[u8],
-        message: &[u8],
-    ) -> Result<usize, TooSlow> {
-        let budget = engine::keys::Budget::in_place();
-        let mut count = 0;
-        pubsub.publish_to_groups(
-            space,
-            channel,
-            message,
-            &self.messages,
-            &budget,
-            &mut |group, message| {
-                let clients = group.iter().map(|receiver| &*receiver.client);
-                count += self.push_to_all(clients.filter(|client| is_meant(client)), message);
-            },
-        )?;
-        Ok(count)
-    }
-
-    /// Disconnects the subscribers that may have missed a message of another node, so that they know it (M3).
-    pub(crate) fn disconnect_subscribers(
-        &self,
-        node: NodeId,
-        is_meant: impl Fn(&Client, Space, &[u8]) -> bool,
-    ) {
-        let mut clients = Vec::new();
-        for space in [Space::Channel, Space::Pattern, Space::Sharded] {
-            self.pubsub.for_each(space, |name, receivers| {
-                let all = receivers.values().map(|receiver| &receiver.client);
-                let meant = all.filter(|client| !client.is_listener() && is_meant(client, space, name));
-                clients.extend(meant.filter(|client| client.kill()).cloned());
-            });
-        }
-        if !clients.is_empty() {
-            tracing::warn!(%node, count = clients.len(), "Subscribers are disconnected: they may have missed messages of a node");
-        }
-        self.control.outbox.disconnected.fetch_add(clients.len() as u64, Ordering::Relaxed);
-        clients.iter().for_each(|client| self.tell(client, ClientMessage::Kill { is_soft: false }));
-    }
-
-    /// The subscriptions of those who came by this port.
-    pub fn pubsub_at(&self, door: Door) -> &PubSub {
-        if door == Door::Sentinel { &self.sentinel.pubsub } else { &self.pubsub }
+    pub(crate) fn stats_of(&self, thread: Thread) -> &Arc<CachePadded<Stats>> {
+        &self.stats[thread.index(self.inboxes.len())]
     }
 
     /// CONFIG RESETSTAT.

@@ -106,6 +106,11 @@ impl Item {
 }
 
 impl<E: Env> Batch<E> {
+    /// The arguments of a command within a copy of its bytes.
+    pub fn own_spans(&self, item: &Item) -> impl Iterator<Item = Span> {
+        item.args(&self.spans).iter().map(|span| Span { start: span.start - item.raw.start, ..*span })
+    }
+
     /// Ends a batch.
     #[inline]
     pub fn clear(&mut self) {

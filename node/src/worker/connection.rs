@@ -64,7 +64,7 @@ pub enum Phase {
     Ready,
     /// Its commands stand in the worker's batch.
     InBatch,
-    /// Runs its command again when the worker says so: a slot is held.
+    /// Runs its command again when a lock is free, or a pause has ended.
     Parked,
     /// Waits for keys until its waiter's time is up.
     Blocked,
@@ -169,6 +169,12 @@ pub struct Connection<E: Env> {
     pub has_values: Cell<bool>,
     /// What it waits for runs on the side thread.
     pub is_long_command: Cell<bool>,
+    /// Pushed messages that wait for the reply of that command. They count as output.
+    held_pushes: RefCell<Option<Vec<Message>>>,
+    /// Its command has ended a subscription, which was in RESP3 if true.
+    pub(super) ended_subscription: Cell<Option<bool>>,
+    /// It is parked, and the queue for locks will wake it.
+    sleeps: Cell<bool>,
     /// The socket gave an error instead of its end.
     has_failed: Cell<bool>,
     /// Makes its worker poll it.
@@ -230,6 +236,9 @@ impl<E: Env> Connection<E> {
             is_postponed: Cell::new(false),
             has_values: Cell::new(false),
             is_long_command: Cell::new(false),
+            held_pushes: RefCell::new(None),
+            ended_subscription: Cell::new(None),
+            sleeps: Cell::new(false),
             has_failed: Cell::new(false),
             waker,
             apart: RefCell::new(None),
@@ -253,6 +262,42 @@ impl<E: Env> Connection<E> {
         if self.phase.replace(phase) == Phase::Blocked {
             self.stop_waiting(phase);
         }
+    }
+    /// Its command is to run again. False: the worker has to say when.
+    pub(super) fn park(&self, session: &Session) -> bool {
+        self.set_phase(Phase::Parked);
+        self.sleeps.set(session.ticket.sleeps_with(&self.waker));
+        self.sleeps.get()
+    }
+    /// Its command runs on another thread. Pushed messages follow the reply, since they may outdate it.
+    pub(super) fn begin_long_command(&self) {
+        self.is_long_command.set(true);
+        self.held_pushes.replace(Some(Vec::new()));
+    }
+    /// Returns the messages that have come meanwhile.
+    pub(super) fn end_long_command(&self) -> Vec<Message> {
+        self.is_long_command.set(false);
+        let pushes = self.held_pushes.take().unwrap_or_default();
+        self.output_bytes.update(|bytes| bytes - pushes.iter().map(|push| push.len()).sum::<usize>());
+        pushes
+    }
+    /// False: no long command runs.
+    pub(super) fn hold_push(&self, push: &Message) -> bool {
+        let Some(held) = &mut *self.held_pushes.borrow_mut() else { return false };
+        self.output_bytes.update(|bytes| bytes + push.len());
+        held.push(push.clone());
+        true
+    }
+    /// The last messages of the subscription go before the reply.
+    pub(crate) fn note_ended_subscription(&self, is_resp3: bool) {
+        self.ended_subscription.update(|first| first.or(Some(is_resp3)));
+    }
+    /// Puts commands before the rest of its input.
+    pub(super) fn put_back(&self, mut commands: Vec<u8>) {
+        commands.extend_from_slice(&self.input.borrow());
+        *self.input.borrow_mut() = commands;
+        *self.partial.borrow_mut() = None;
+        self.has_deferred.set(true);
     }
     /// It waits for keys.
     pub fn block(&self, waiter: Arc<Waiter>) {
@@ -348,6 +393,12 @@ impl<E: Env> Connection<E> {
             match self.phase.get() {
                 Phase::Closed => return Poll::Ready(()),
                 Phase::Closing if !self.has_output() => return Poll::Ready(()),
+                Phase::Parked if self.sleeps.get() && !self.park(&self.session.borrow()) => {
+                    self.set_phase(Phase::Ready)
+                }
+                Phase::Closing if self.session.borrow().ticket.is_used() => {
+                    self.session.borrow_mut().leave_lock_queue()
+                }
                 // Its turn comes when the batch was run, or the slot is free.
                 Phase::Closing | Phase::InBatch | Phase::Parked => {
                     self.is_listening.set(false);
@@ -708,6 +759,9 @@ impl<E: Env> Connection<E> {
         if !self.has_output() {
             return self.send(&message, 0, released);
         }
+        self.queue_shared(message, released);
+    }
+    pub(super) fn queue_shared(&self, message: Message, released: Released) {
         message.count();
         self.shared_bytes.set(self.shared_bytes.get() + message.len());
         self.queue(Bytes::Shared(message), 0, released);

@@ -62,7 +62,7 @@ impl<E: Env> Worker<E> {
         let BatchState { settings, now, status, .. } = *batch_state;
         let left = self.left_waiters.take();
         self.left_waiters.borrow_mut().extend(left.into_iter().filter(|(w, slot)| !self.take_out(w, *slot)));
-        self.refuse_long_commands(batch_state);
+        self.tell_of_slow_script(batch_state);
         if self.index == 0 {
             crate::memory::usage::renew(&self.shared);
             engine::execute::transaction::remove_left_marks(&self.shared.engine);

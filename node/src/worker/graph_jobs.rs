@@ -89,11 +89,7 @@ impl<E: Env> Worker<E> {
             Outcome::Elsewhere => {
                 connection.is_long_command.set(true);
                 let is_abandoned = abandonment(&self.shared, &connection.client, true);
-                let spans = item
-                    .args(&batch.spans)
-                    .iter()
-                    .map(|span| Span { start: span.start - item.raw.start, ..*span });
-                let command = (batch.raw_to_send(item), spans.collect());
+                let command = (batch.raw_to_send(item), batch.own_spans(item).collect());
                 spawn_local(self.clone().attend(connection.id, detached, command, is_abandoned));
                 return Outcome::Later;
             }
@@ -146,18 +142,15 @@ impl<E: Env> Worker<E> {
         }
     }
 
-    fn take_back(&self, client: u64, detached: Detached, mut command: Vec<u8>) {
+    fn take_back(&self, client: u64, detached: Detached, command: Vec<u8>) {
         let Some(connection) =
             self.connection(client).filter(|connection| connection.phase() == Phase::Waiting)
         else {
             return self.discard(Some(detached.job));
         };
         self.jobs.borrow_mut().insert(client, detached);
-        command.extend_from_slice(&connection.input.borrow());
-        *connection.input.borrow_mut() = command;
         connection.is_long_command.set(false);
-        connection.set_phase(Phase::Ready);
-        self.go_on(&connection);
+        self.run_next(&connection, command);
     }
 
     /// The client has left, or its next command does not reach the engine.

@@ -246,6 +246,12 @@ impl<E: Env> Host for NodeHost<'_, E> {
             false => _ = self.shared.publish(Space::Channel, channel, message),
         }
     }
+    fn publishes_together(&self) -> bool {
+        !self.client.is_importing.load(std::sync::atomic::Ordering::Relaxed)
+    }
+    fn publish_together(&mut self, messages: &[engine::execute::exec_context::Published]) {
+        self.shared.publish_together(messages, self.batch_state.settings.is_cluster);
+    }
     fn stream_end(&self) -> u64 {
         self.shared.feed.end().0
     }

@@ -11,44 +11,40 @@
 //!
 //! Scripts begin on their worker ([`super::scripts`]). They come here when that cannot take them.
 //!
-//! Invariant: what holds for commands of a worker holds here: the role is looked at under the global lock, the lease after
-//! the command, and a reply waits for what its unit waits for.
 //! Invariant: a client has at most one long command, so that its replies keep their order and the queue is bounded.
 
 pub use crate::client::inbox::Done;
 
+use super::Worker;
+use super::batch::{Batch, Item};
 use super::cold_values::GIVEN_UP_MAX;
-use super::connection::{Connection, Phase};
-use super::host::{HostFns, NodeHost};
-use super::{LONG_REPLY_BYTES, Worker};
-use crate::client::inbox::{PendingReply, WorkerMessage};
+use super::connection::Connection;
+use super::executor::{Access, Call, Executor};
+use super::host::HostFns;
+use crate::client::inbox::WorkerMessage;
 use crate::client::registry::Client;
 use crate::cold::reads::HeldValues;
 use crate::env::Env;
-use crate::observe::samples::Sample;
-use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
+use crate::shared::exclusive::next_attempt;
+use crate::shared::{Shared, Thread};
 use crossbeam::queue::SegQueue;
 use engine::keys::budget::IsAbandoned;
 use engine::script::LastRun;
 use engine::spec::{FlowCommand, Handler, flag};
-use engine::stats::Stats;
-use engine::{Args, ExecContext, Local, Outcome, Ran, Session, Spec, YieldPoint, execute};
+use engine::{Args, ExecContext, Outcome, Ran, Session, Spec, YieldPoint};
+use futures_util::future::select_all;
 use proto::resp::{Reply, Span};
 use proto::{Mono, SharedBytes};
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::GateReader;
 use tokio::sync::Notify;
 
-/// Between two attempts when all long commands wait for slots or for the gate.
-const PAUSE: Duration = Duration::from_millis(1);
 /// Arguments of a command that runs in line: some hundred microseconds for those that cost most.
 pub const ARGS_MAX: usize = 2048;
 /// Bytes of such a command: some hundred microseconds of copying.
@@ -208,15 +204,6 @@ impl LongCommands {
         side.bell.notify_one();
         (self.underway, self.idle_rounds) = (self.underway + 1, 0);
     }
-
-    /// Takes back what the side thread has not taken up.
-    fn take_back(&mut self) -> Vec<LongCommand> {
-        let side = self.side.iter();
-        let taken: Vec<_> =
-            side.flat_map(|side| std::iter::from_fn(|| side.queue.pop().map(|e| *e))).collect();
-        self.underway -= taken.len();
-        taken
-    }
 }
 
 /// What to do when a command holds the global lock for long: say so if it is a slow script, else come
@@ -228,30 +215,7 @@ pub fn gate_is_held<E: Env>(
     resolved: &Result<&'static Spec, engine::Error>,
     out: &mut Reply,
 ) -> Outcome {
-    let of_batch = std::mem::replace(&mut context.now, shared.env.now());
-    let is_refused = engine::refuse_busy(context, session, resolved, out);
-    context.now = of_batch;
-    match is_refused {
-        true if resolved.as_ref().is_ok_and(|spec| spec.has(flag::ENDS_IF_REFUSED)) => Outcome::Close,
-        true => Outcome::Done,
-        false => Outcome::again_later(),
-    }
-}
-
-/// Answers BUSY if a slow script runs.
-fn tell_busy<E: Env>(shared: &Shared<E>, stats: &Stats, out: &mut Reply) -> bool {
-    let busy = shared.busy_script();
-    if let Some(error) = &busy {
-        stats.count_error(error.code());
-        out.error(&error.to_string());
-    }
-    busy.is_some()
-}
-
-/// When a command may stop early. Transactions and scripts may not: they are carried out whole.
-fn is_abandoned<E: Env>(shared: &Arc<Shared<E>>, long_command: &LongCommand) -> Option<IsAbandoned> {
-    matches!(long_command.spec.command.run, Handler::Keys(_))
-        .then(|| abandonment(shared, &long_command.client, long_command.spec.has(flag::READONLY)))
+    shared.refuse_or_wait(context, session, resolved, out)
 }
 
 /// For a command that begins now. `needs_reader`: it also stops if its client may not read the reply.
@@ -276,65 +240,54 @@ pub(super) fn abandonment<E: Env>(
 /// The side thread.
 struct Side<E: Env> {
     shared: Arc<Shared<E>>,
-    functions: HostFns<E>,
+    executor: Executor<E>,
     worker: usize,
-    local: Local,
     gate: GateReader,
 }
 
 impl<E: Env> Drop for Side<E> {
     fn drop(&mut self) {
-        self.local.scripts.end(&self.shared.engine.scripts);
+        self.executor.local.scripts.end(&self.shared.engine.scripts);
     }
 }
 
 impl<E: Env> Side<E> {
     fn new(shared: Arc<Shared<E>>, functions: HostFns<E>, worker: usize) -> Side<E> {
-        let mailbox = shared.inboxes[worker].clone();
-        let mut local = Local::new(shared.env.rand(), mailbox);
-        local.effects.guests.gives_up = shared.engine.keyspace.tier().is_some();
-        local.effects.graphs.shared = Some(shared.graphs.clone());
-        local.reserves_keys = true;
+        let mut executor = Executor::new(shared.clone(), functions, Thread::Side(worker), worker);
+        executor.local.reserves_keys = true;
         let gate = shared.engine.keyspace.gate().register_patient();
-        Side { shared, functions, worker, local, gate }
+        Side { shared, executor, worker, gate }
     }
 
-    /// Works until the worker needs it no more.
+    /// Works until the worker needs it no more. Commands that wait for a lock or a pause go before new ones.
     async fn run(mut self, orders: Arc<Orders>) {
-        // Those that have to wait for a slot or for the gate.
-        let mut waiting: VecDeque<Box<LongCommand>> = VecDeque::new();
+        let mut waiting: Vec<Box<LongCommand>> = Vec::new();
         loop {
-            let is_closed = orders.is_closed.load(Ordering::Acquire);
-            if waiting.is_empty() && orders.queue.is_empty() {
-                if is_closed {
-                    return;
-                }
-                orders.bell.notified().await;
+            let (is_closed, mut has_run) = (orders.is_closed.load(Ordering::Acquire), false);
+            let new = std::iter::once_with(|| orders.queue.pop()).flatten();
+            for mut command in std::mem::take(&mut waiting).into_iter().chain(new) {
+                let done =
+                    if command.session.ticket.is_asleep() { None } else { self.attempt(&mut command).await };
+                self.postpone(&mut command, done.is_none());
+                let Some(done) = done else {
+                    waiting.push(command);
+                    continue;
+                };
+                // Who has the reply changes a value that this alone may still refer to.
+                drop(command);
+                self.post(done);
+                has_run = true;
             }
-            let mut has_run = false;
-            for left in (0..=waiting.len()).rev() {
-                let next = if left > 0 { waiting.pop_front() } else { orders.queue.pop() };
-                let Some(mut long_command) = next else { break };
-                let mut done = self.attempt(&mut long_command);
-                if done.is_none() && self.local.effects.guests.lacks_any() {
-                    done = self.attempt_with_values(&mut long_command).await;
-                }
-                self.postpone(&mut long_command, done.is_none());
-                match done {
-                    Some(done) => {
-                        has_run = true;
-                        // Who has the reply changes a value that this alone may still refer to.
-                        drop(long_command);
-                        self.post(done);
-                    }
-                    None => waiting.push_back(long_command),
-                }
+            if has_run || !orders.queue.is_empty() {
+                continue;
+            } else if is_closed {
+                return;
             }
-            if !has_run && !waiting.is_empty() {
-                if is_closed {
-                    return;
-                }
-                tokio::time::sleep(PAUSE).await;
+            let turns = waiting.iter().map(|command| Box::pin(next_attempt(&command.session.ticket)));
+            tokio::select! {
+                biased;
+                () = orders.bell.notified() => {}
+                _ = async { select_all(turns).await }, if !waiting.is_empty() => {}
             }
         }
     }
@@ -358,290 +311,139 @@ impl<E: Env> Side<E> {
         };
     }
 
-    /// Runs a long command; `None`: it has to wait, and nothing was done.
-    fn attempt(&mut self, long_command: &mut LongCommand) -> Option<Done> {
-        let mut session = long_command.session.lend();
-        long_command.session.hand_over(&mut session);
-        let mut done = self.attempt_as(long_command, session);
-        if !done.has_ended {
-            done.session.hand_over(&mut long_command.session);
+    /// Runs a command, and reads from flash what it needs. `None`: it has to wait, and nothing was done.
+    async fn attempt(&mut self, command: &mut LongCommand) -> Option<Done> {
+        let (shared, mut held) = (self.shared.clone(), HeldValues::default());
+        let mut done = Done::new(command.client.id, command.session.lend());
+        command.session.hand_over(&mut done.session);
+        if command.client.is_gone.load(Ordering::Relaxed) {
+            return Some(Done { is_void: true, ..done });
         }
-        done.has_ended.then_some(done)
-    }
-
-    /// As [`Side::attempt`], when the values were read for which the command gave up.
-    async fn attempt_with_values(&mut self, long_command: &mut LongCommand) -> Option<Done> {
-        let (readers, mut done) = (&self.shared.clone().cold.readers, None);
-        let (mut held, mut given_up) = (HeldValues::default(), 0);
-        while done.is_none() && self.local.effects.guests.lacks_any() {
-            readers.fetch_wanted(&mut self.local.effects.guests, &mut held).await;
+        // Transactions and scripts are carried out whole.
+        self.executor.local.effects.is_abandoned = matches!(command.spec.command.run, Handler::Keys(_))
+            .then(|| abandonment(&shared, &command.client, command.spec.has(flag::READONLY)));
+        // One that has waited for its locks reads under them. If it gave them up, it would lose its turn each time.
+        let may_give_up = shared.engine.keyspace.tier().is_some() && !done.session.ticket.is_used();
+        let mut has_ended = false;
+        for given_up in 0.. {
             // What it finds out by and by it reads where it runs.
-            given_up += 1;
-            self.local.effects.guests.gives_up = given_up < GIVEN_UP_MAX;
-            done = self.attempt(long_command);
-            self.local.effects.guests.gives_up = true;
+            self.executor.local.effects.guests.gives_up = may_give_up && given_up < GIVEN_UP_MAX;
+            has_ended = BatchState::with(&shared, |state| self.run_in(state, command, &mut done));
+            if has_ended || !self.executor.local.effects.guests.lacks_any() {
+                break;
+            }
+            shared.cold.readers.fetch_wanted(&mut self.executor.local.effects.guests, &mut held).await;
         }
-        readers.release(&mut self.local.effects.guests, held);
-        done
-    }
-
-    fn attempt_as(&mut self, long_command: &LongCommand, session: Session) -> Done {
-        let shared = self.shared.clone();
-        let args: SmallVec<[&[u8]; 8]> = long_command.spans.iter().map(|s| s.of(&long_command.raw)).collect();
-        let mut done = Done::new(long_command.client.id, session);
-        if long_command.client.is_gone.load(Ordering::Relaxed) {
-            return Done { is_void: true, has_ended: true, ..done };
+        shared.cold.readers.release(&mut self.executor.local.effects.guests, held);
+        self.executor.local.effects.is_abandoned = None;
+        if !has_ended {
+            done.session.hand_over(&mut command.session);
         }
-        if done.session.users_epoch != shared.users.epoch() && done.session.user().is_some() {
-            // It has waited here, and users have changed.
-            crate::acl::change::renew_running(&shared, &mut done.session);
-        }
-        self.local.effects.is_abandoned = is_abandoned(&shared, long_command);
-        done.has_ended =
-            BatchState::with(&shared, |batch_state| self.run_in(batch_state, long_command, &args, &mut done));
-        self.local.effects.is_abandoned = None;
-        done
+        has_ended.then_some(done)
     }
 
     /// False: it has to wait, and nothing was done.
-    fn run_in(
-        &mut self,
-        batch_state: &BatchState,
-        long_command: &LongCommand,
-        args: Args,
-        done: &mut Done,
-    ) -> bool {
-        let shared = &self.shared;
-        let engine = &shared.engine;
-        let is_lfu = batch_state.settings.engine.maxmemory_policy.is_lfu();
-        engine.keyspace.set_clock(engine::keys::lru::fresh(batch_state.now.wall.0, is_lfu));
-        let begun = (shared.env.ticks())();
-        self.local.ticked = begun;
-        let stats: &Stats = &shared.stats[shared.inboxes.len() + self.worker];
-        let looked_up = || stats.hits.get() + stats.misses.get();
-        let looked_up_before = looked_up();
-        let mut host = NodeHost::new(&self.functions, shared, &long_command.client, batch_state);
-        let mut out = Reply::with_references(done.session.is_resp3);
-        let resolved = Ok(long_command.spec);
-        let Some(inside) = self.gate.enter_soon() else {
-            if !engine.keyspace.gate().is_held() {
-                return false;
-            }
-            let mut context = batch_state.exec_context(shared, stats, &mut self.local, &mut host, None);
-            let outcome = gate_is_held(shared, &mut context, &mut done.session, &resolved, &mut out);
-            done.term = batch_state.term;
-            done.reply = out;
-            return matches!(outcome, Outcome::Done);
+    fn run_in(&mut self, state: &BatchState, command: &LongCommand, done: &mut Done) -> bool {
+        let (Side { shared, executor, gate, .. }, LongCommand { client, spec, raw, .. }) = (self, command);
+        let args: &SmallVec<[&[u8]; 8]> = &command.spans.iter().map(|span| span.of(raw)).collect();
+        let call = &Call { client, spec, args, raw };
+        if done.session.users_epoch != shared.users.epoch() && done.session.user().is_some() {
+            crate::acl::change::renew_running(shared, &mut done.session);
+        }
+        done.reply = Reply::with_references(done.session.is_resp3);
+        state.start_clocks(shared, &mut executor.local);
+        let (begun, is_valid) = (executor.local.ticked, Cell::new(true));
+        let Some(inside) = gate.enter_soon().map(RefCell::new) else {
+            shared.queue_at_gate(&mut done.session.ticket);
+            return shared.engine.keyspace.gate().is_held()
+                && !executor.run(state, call, Access::Denied, done).is_to_run_again();
         };
-        let inside = RefCell::new(inside);
-        if batch_state.is_outdated(&shared.state) {
+        if state.is_outdated(&shared.state) {
             return false;
         }
-        let is_valid = Cell::new(true);
         let pass = || {
             inside.borrow_mut().give_way();
-            let is_gone = long_command.client.is_gone.load(Ordering::Relaxed);
-            is_valid.set(!is_gone && !batch_state.ends_reads(&shared.state));
+            is_valid.set(!client.is_gone.load(Ordering::Relaxed) && !state.ends_reads(&shared.state));
             is_valid.get()
         };
-        let yield_point = YieldPoint(&pass);
-        let raw = Some(&*long_command.raw);
-        let mut context = batch_state.exec_context(shared, stats, &mut self.local, &mut host, None);
         // A script is one step: the gate is not closed in its middle, nor does it run twice.
-        context.input = Some(&long_command.raw);
-        context.yield_point = (!long_command.spec.has(flag::SCRIPT)).then_some(&yield_point);
-        let mut outcome = execute(&mut context, &mut done.session, &resolved, args, raw, &mut out);
-        if !is_valid.get() {
-            return false;
+        let yield_point = (!spec.has(flag::SCRIPT)).then_some(YieldPoint(&pass));
+        let mut outcome = executor.run(state, call, Access::Long(raw, yield_point.as_ref()), done);
+        if matches!(outcome, Outcome::NeedsGate) && is_valid.get() {
+            inside.borrow_mut().leave();
+            outcome = executor.run_exclusively(state, call, done);
         }
-        if matches!(outcome, Outcome::NeedsGate) {
-            outcome = inside.borrow_mut().outside(|| {
-                let Some(closed) = engine.keyspace.gate().try_close() else {
-                    let mut context =
-                        batch_state.exec_context(shared, stats, &mut self.local, &mut host, None);
-                    return gate_is_held(shared, &mut context, &mut done.session, &resolved, &mut out);
-                };
-                if batch_state.is_outdated(&shared.state) {
-                    return Outcome::again_later();
-                }
-                host.is_exclusive = true;
-                let mut context =
-                    batch_state.exec_context(shared, stats, &mut self.local, &mut host, Some(&closed));
-                execute(&mut context, &mut done.session, &resolved, args, raw, &mut out)
-            });
+        if outcome.is_to_run_again() || !is_valid.get() {
+            done.unrun = (done.session.is_sent_on && is_valid.get()).then(|| raw.clone());
+            return done.unrun.is_some();
         }
-        match outcome {
-            Outcome::Done => {}
-            Outcome::Close => done.is_last = true,
-            Outcome::Busy(_) if done.session.is_sent_on => {
-                done.unrun = Some(long_command.raw.clone());
-                return true;
-            }
-            Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold => return false,
-            Outcome::Later if host.errand.is_some() => {
-                done.errand = host.errand.take();
-                return true;
-            }
-            // No answer could reach the client from here, and the command may have had its effect.
-            Outcome::Blocked(_) | Outcome::Later => {
-                tracing::error!(
-                    "'{}' has not answered on its thread. Its client is disconnected",
-                    long_command.spec.full_name
-                );
-                done.is_last = true;
-            }
-        }
-        // W12: as for a worker's commands.
-        done.is_void = batch_state.has_lost_lease(shared);
-        done.is_data = !long_command.spec.has(flag::STALE)
-            || looked_up() != looked_up_before
-            || done.session.written != long_command.session.written;
-        done.emptied = host.emptied.take();
-        done.term = batch_state.term;
-        done.reply = out;
-        // They are so few that each is looked at.
-        let ticks = (shared.env.ticks())().wrapping_sub(begun);
-        let (spec, db) = (long_command.spec, long_command.session.db);
-        let mut sample = Sample::default();
+        // They are so few that each is sampled.
+        let (ticks, sample) = ((shared.env.ticks())().wrapping_sub(begun), executor.sample.get_mut());
         sample.begin(1);
-        sample.tell(&Ran { spec, args, ticks, db, is_script: false, is_waiting: false });
-        let bytes = (long_command.raw.len(), done.reply.total_len());
-        shared.observe.samples.add(&mut sample, bytes, batch_state.now.mono);
-        stats.net_out.add(bytes.1 as u64);
-        stats.writes.add(1);
+        sample.tell(&Ran { spec, args, ticks, db: command.session.db, is_script: false, is_waiting: false });
+        executor.finish(state, call, &outcome, done);
         true
     }
 }
 
 impl<E: Env> Worker<E> {
-    /// Sends a command to the side thread; who would have to wait there for a slow script is told so. `at`: where it begins in the
-    /// buffer that the spans are of.
-    pub(crate) fn send_long_command(
+    /// Sends a command to the side thread. One that would have to wait there for a slow script gets BUSY.
+    pub(super) fn send_long_command(
         &self,
         connection: &Connection<E>,
         spec: &'static Spec,
-        raw: SharedBytes,
-        spans: &[Span],
-        at: u32,
+        (batch, item): (&Batch<E>, &Item),
         session: &mut Session,
         out: &mut Reply,
     ) -> Outcome {
-        if self.long_commands.borrow().underway > 0 && tell_busy(&self.shared, self.stats(), out) {
+        let long_commands = &mut *self.long_commands.borrow_mut();
+        if long_commands.underway > 0
+            && let Some(busy) = self.shared.busy_script()
+        {
+            self.stats().count_error(busy.code());
+            out.error(&busy.to_string());
             return Outcome::Done;
         }
-        if !self.long_commands.borrow_mut().has_side(self) {
+        if !long_commands.has_side(self) {
             // It comes again, and stays here then.
             return Outcome::again_later();
         }
         self.commit_staged(session);
-        let mut lent = session.lend();
+        let (client, raw, mut lent) = (connection.client.clone(), batch.raw_to_send(item), session.lend());
+        let spans = batch.own_spans(item).collect();
         session.hand_over(&mut lent);
-        let long_command = LongCommand {
-            client: connection.client.clone(),
-            spec,
-            raw,
-            spans: spans.iter().map(|s| Span { start: s.start - at, len: s.len }).collect(),
-            session: lent,
-            is_postponed: false,
-        };
-        connection.is_long_command.set(true);
-        self.long_commands.borrow_mut().send(self, long_command);
+        connection.begin_long_command();
+        long_commands
+            .send(self, LongCommand { client, spec, raw, spans, session: lent, is_postponed: false });
         Outcome::Later
     }
 
-    /// Tells those whose long commands would wait for a slow script.
-    pub(crate) fn refuse_long_commands(&self, batch_state: &BatchState) {
-        let slow_ms = batch_state.settings.engine.busy_reply_threshold_ms;
-        if self.long_commands.borrow().underway < 2
-            || !self.shared.engine.scripts.control.is_slow(batch_state.now.mono, slow_ms)
-        {
+    /// While a script is slow, those who wait for its locks or its thread get BUSY.
+    pub(super) fn tell_of_slow_script(&self, state: &BatchState) {
+        if self.shared.busy_script().is_none() {
             return;
         }
-        let taken = self.long_commands.borrow_mut().take_back();
-        for mut long_command in taken {
-            let mut out = Reply::new(long_command.session.is_resp3);
-            let resolved = Ok(long_command.spec);
-            let is_told = self.with_exec_context(batch_state, |context| {
-                engine::refuse_busy(context, &mut long_command.session, &resolved, &mut out)
-            });
-            if !is_told {
-                self.long_commands.borrow_mut().send(self, long_command);
-                continue;
+        self.shared.engine.keyspace.lock_queue().wake_all();
+        let LongCommands { side: Some(ref side), underway: 2.., .. } = *self.long_commands.borrow() else {
+            return;
+        };
+        for mut command in Vec::from_iter(std::iter::from_fn(|| side.queue.pop())) {
+            let (spec, mut reply) = (Ok(command.spec), Reply::default());
+            if self.with_exec_context(state, |context| {
+                engine::refuse_busy(context, &mut command.session, &spec, &mut reply)
+            }) {
+                let done = Done { reply, ..Done::new(command.client.id, command.session) };
+                self.inbox.post(WorkerMessage::LongCommand(Box::new(done)));
+            } else {
+                side.queue.push(command);
+                side.bell.notify_one();
             }
-            self.long_commands.borrow_mut().underway += 1;
-            let done = Done::new(long_command.client.id, long_command.session);
-            let done = Done { reply: out, term: batch_state.term, has_ended: true, ..done };
-            self.finish_long_command(done);
         }
     }
 
-    /// A long command came back.
-    pub(crate) fn finish_long_command(&self, done: Done) {
+    /// A command has come back from the side thread.
+    pub(super) fn finish_long_command(&self, done: Done) {
         self.long_commands.borrow_mut().underway -= 1;
-        self.answer_long_command(done);
-    }
-
-    /// For a command that has run on any other thread.
-    pub(super) fn answer_long_command(&self, mut done: Done) {
-        let Some(connection) = self.connection(done.client) else {
-            // It may have entered its client anywhere after that had left.
-            engine::execute::transaction::unwatch(&mut done.session, &self.shared.engine);
-            self.shared.tracking.end(done.client);
-            return crate::observe::monitor::end_monitoring(&self.shared, done.client);
-        };
-        self.bring(&connection, done);
-    }
-
-    /// Answers as the worker does after a batch.
-    fn bring(&self, connection: &Rc<Connection<E>>, mut done: Done) {
-        connection.is_long_command.set(false);
-        done.session.hand_over(&mut connection.session.borrow_mut());
-        if connection.phase() != Phase::Waiting {
-            return;
-        }
-        let has_written = connection.session.borrow().written != done.session.written;
-        let written = done.session.written;
-        connection.session.borrow_mut().take_back(done.session);
-        if let Some(command) = done.unrun {
-            connection.input.borrow_mut().splice(0..0, command.iter().copied());
-            *connection.partial.borrow_mut() = None;
-            connection.set_phase(Phase::Ready);
-            return self.go_on(connection);
-        }
-        if let Some(errand) = done.errand {
-            let session = connection.session.borrow();
-            let reply = PendingReply::new(
-                self.shared.inbox_of(&connection.client).clone(),
-                session.id,
-                session.is_resp3,
-            );
-            return self.shared.regions.send_home(errand, &session, reply);
-        }
-        let state = &self.shared.state;
-        let until = if !state.is_gated.load(Ordering::Acquire) {
-            0
-        } else if done.is_data && state.is_read_gated.load(Ordering::Acquire) {
-            self.shared.feed.end().0
-        } else if has_written {
-            written
-        } else {
-            0
-        };
-        let released = self.released();
-        if done.is_void || released.term != done.term && (done.is_data || until > 0) {
-            // It is not known whether what it says holds.
-            return connection.close(false);
-        }
-        let bytes = done.reply.total_len();
-        if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, &self.shared.settings()) {
-            return connection.close(false);
-        }
-        let now = self.shared.env.now();
-        connection.set_phase(if done.is_last { Phase::Closing } else { Phase::Ready });
-        self.describe(connection, 0, now);
-        connection.send_reply(&mut done.reply, until, released);
-        self.hold(connection, until, released, false);
-        self.check_output(connection, &self.shared.settings(), now);
-        self.go_on(connection);
+        self.complete(done);
     }
 }

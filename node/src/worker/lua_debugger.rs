@@ -5,24 +5,26 @@
 //! holds the global lock exclusively from its beginning to its end, as a script that needs every key; an asynchronous one works
 //! on copies (`engine::script::debug::copies`), holds up no client and holds the global lock only while it copies.
 //!
-//! What ends scripts ends sessions: SCRIPT KILL, the node itself where it has to go on, and its end.
+//! What ends scripts ends sessions: SCRIPT KILL, a change of the node's role, and its end.
 //!
 //! Invariant: a node has at most one session.
 
 use super::Worker;
-use super::connection::{Connection, Phase};
-use super::host::{HostFns, NodeHost};
+use super::connection::Connection;
+use super::executor::{Access, Call, Executor};
+use super::host::HostFns;
 use super::long_commands::LongCommand;
+use crate::client::inbox::Done;
 use crate::env::Env;
-use crate::persist::state::{Emptied, PersistRequest};
-use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
+use crate::shared::exclusive::{POLL, next_attempt};
+use crate::shared::{Shared, Thread};
 use engine::script::control::Running;
 use engine::script::debug::copied::Copied;
-use engine::script::debug::copies::{copies_of, execute_on_copies};
+use engine::script::debug::copies::copies_of;
 use engine::script::debug::{DebugClient, Debugger, Heard};
 use engine::spec::{Handler, ScriptCommand};
-use engine::{Args, Local, Outcome, Session, Spec, execute};
+use engine::{Args, Outcome, Session, Spec};
 use proto::Now;
 use proto::lock;
 use proto::resp::{Reply, Span};
@@ -38,9 +40,8 @@ use std::time::Duration;
 use storage::GateReader;
 use tokio::sync::Notify;
 
-/// Between two looks at whether a script that waits for its client is to end, and between attempts to begin.
+/// Between two looks at whether a script that waits for its client is to end.
 const LOOK: Duration = Duration::from_millis(20);
-const PAUSE: Duration = Duration::from_millis(1);
 /// Input that waits for the script; then no more is read. More than the engine takes for one command.
 const INPUT_BYTES_MAX: usize = 2 << 20;
 
@@ -64,21 +65,6 @@ pub struct Request {
     long_command: LongCommand,
 }
 
-/// What the session's thread answers to the EVAL.
-struct Answer {
-    reply: Vec<u8>,
-    session: Session,
-    /// End of the feed that the reply waits for, and the term in which it ran.
-    until: u64,
-    term: u64,
-    /// It must not be seen.
-    is_void: bool,
-    /// There was a session, so that the connection ends.
-    was_open: bool,
-    /// Has to be written before it is told.
-    emptied: Option<Emptied>,
-}
-
 /// Between that task and the session's thread.
 #[derive(Default)]
 struct Line {
@@ -99,7 +85,7 @@ struct Said {
 #[derive(Default)]
 struct Told {
     bytes: Vec<u8>,
-    answer: Option<Answer>,
+    answer: Option<Done>,
 }
 
 impl Line {
@@ -118,7 +104,7 @@ impl Line {
         lock(&self.told).bytes.extend_from_slice(bytes);
         self.reader.notify_one();
     }
-    fn answer(&self, answer: Answer) {
+    fn answer(&self, answer: Done) {
         lock(&self.told).answer = Some(answer);
         self.reader.notify_one();
     }
@@ -164,33 +150,19 @@ pub fn intercept<E: Env>(
 
 /// Serves a session until it has ended. The connection's replies so far have been sent.
 pub async fn serve<E: Env>(worker: &Rc<Worker<E>>, connection: &Rc<Connection<E>>, request: Box<Request>) {
-    let shared = &worker.shared;
     let line = Arc::<Line>::default();
     connection.has_deferred.set(false);
     *connection.partial.borrow_mut() = None;
     line.say(&std::mem::take(&mut *connection.input.borrow_mut()));
     begin(worker, &line, request, connection.session.borrow().lend());
     let answer = converse(worker, connection, &line).await;
-    let Some(answer) = answer else {
+    let Some(mut done) = answer else {
         line.hang_up();
         return connection.close(false);
     };
-    connection.session.borrow_mut().take_back(answer.session);
-    let released = shared.released();
-    if answer.is_void || released.term != answer.term && answer.was_open {
-        return connection.close(false);
-    }
-    let left = std::mem::take(&mut lock(&line.said).bytes);
-    if !answer.was_open && !left.is_empty() {
-        *connection.input.borrow_mut() = left;
-        connection.has_deferred.set(true);
-    }
-    connection.set_phase(if answer.was_open { Phase::Closing } else { Phase::Ready });
-    worker.describe(connection, 0, shared.env.now());
-    connection.send_owned(answer.reply, answer.until, released);
-    if worker.hold(connection, answer.until, released, false) {
-        worker.send_held();
-    }
+    *connection.input.borrow_mut() = std::mem::take(&mut lock(&line.said).bytes);
+    connection.session.borrow_mut().hand_over(&mut done.session);
+    worker.complete(done);
 }
 
 /// Begins a session in a thread of its own, or says why not.
@@ -201,7 +173,9 @@ fn begin<E: Env>(worker: &Worker<E>, line: &Arc<Line>, request: Box<Request>, se
     let refuse = |text: &str| {
         // As when a session ends: the client knows that it is not in one.
         line.tell(b"*1\r\n+<endsession>\r\n");
-        line.answer(Answer { was_open: true, ..refusal(shared, session, text) });
+        let mut done = Done { is_last: true, ..Done::new(session.id, session) };
+        done.reply.error(text);
+        line.answer(done);
     };
     let Some(place) = place else { return refuse(if has_threads { TAKEN } else { NO_THREADS }) };
     let (functions, line) = (worker.functions.clone(), line.clone());
@@ -213,21 +187,13 @@ fn begin<E: Env>(worker: &Worker<E>, line: &Arc<Line>, request: Box<Request>, se
     }
 }
 
-/// An answer that says why there is no session.
-fn refusal<E: Env>(shared: &Shared<E>, session: Session, text: &str) -> Answer {
-    let mut out = Reply::new(session.is_resp3);
-    out.error(text);
-    let term = shared.released().term;
-    Answer { reply: out.take(), session, until: 0, term, is_void: false, was_open: false, emptied: None }
-}
-
 /// Carries bytes both ways until the script is answered. What the client sends waits until it has read what it was told.
 /// `None`: the connection has ended.
 async fn converse<E: Env>(
     worker: &Rc<Worker<E>>,
     connection: &Rc<Connection<E>>,
     line: &Line,
-) -> Option<Answer> {
+) -> Option<Done> {
     let (mut out, mut sent) = (Vec::new(), 0);
     let mut is_gone = false;
     loop {
@@ -397,7 +363,7 @@ impl<E: Env> DebugClient for Client<E> {
             {
                 return Some(copies);
             }
-            shared.env.stall(PAUSE);
+            shared.env.stall(POLL);
         }
     }
 }
@@ -434,104 +400,35 @@ async fn run<E: Env>(place: Place<E>, functions: &HostFns<E>, line: &Arc<Line>, 
     };
     let args: SmallVec<[&[u8]; 8]> = long_command.spans.iter().map(|s| s.of(&long_command.raw)).collect();
     let debugger = Debugger::new(Box::new(client), args[1], mode == Mode::OnCopies);
-    let mut local = Local::new(shared.env.rand(), shared.inbox_of(&long_command.client).clone());
-    local.scripts.debugger = Some(debugger.clone());
-    let answer = loop {
-        let attempt = BatchState::with(shared, |batch_state| {
-            basis.set(Some(Basis::of(batch_state)));
-            attempt(shared, functions, batch_state, &mut local, &long_command, &args, mode)
-        });
-        if attempt.is_some() || line.is_gone() {
-            break attempt;
-        }
-        if let Some(busy) = shared.busy_script() {
-            break Some(refusal(shared, long_command.session.lend(), &busy.to_string()));
-        }
-        tokio::time::sleep(PAUSE).await;
+    let call =
+        &Call { client: &long_command.client, spec: long_command.spec, args: &args, raw: &long_command.raw };
+    let mut executor =
+        Executor::new(shared.clone(), functions.clone(), Thread::Debugger, call.client.worker());
+    executor.local.scripts.debugger = Some(debugger.clone());
+    let mut done = Done::new(call.client.id, long_command.session.lend());
+    let mut attempt = |state: &BatchState, done: &mut Done| {
+        basis.set(Some(Basis::of(state)));
+        state.start_clocks(shared, &mut executor.local);
+        let outcome = match mode {
+            Mode::OnCopies => executor.run(state, call, Access::Copies, done),
+            Mode::Sync => executor.run_exclusively(state, call, done),
+        };
+        (!outcome.is_to_run_again()).then(|| executor.finish(state, call, &outcome, done))
     };
+    while BatchState::with(shared, |state| attempt(state, &mut done)).is_none() {
+        if line.is_gone() {
+            return;
+        }
+        next_attempt(&done.session.ticket).await;
+    }
     // A client that is told of the end can begin the next one.
     drop(place);
-    if let Some(mut answer) = answer {
-        answer.was_open = debugger.end();
-        if let Some(mut emptied) = answer.emptied.take() {
-            // The disk has what the reply says. A node that ends meanwhile does not answer.
-            let (written, is_written) = tokio::sync::oneshot::channel();
-            emptied.then = Some(Box::new(move || written.send(()).unwrap_or_default()));
-            shared.persist.request(PersistRequest::Emptied(emptied));
-            is_written.await.unwrap_or_default();
-        }
-        if answer.was_open {
-            match mode {
-                Mode::Sync => tracing::warn!("Redis synchronous debugging eval session ended"),
-                Mode::OnCopies => tracing::warn!("Lua debugging session on copies of the keys ended"),
-            }
-        }
-        line.answer(answer);
+    done.is_last = debugger.end();
+    match mode {
+        _ if !done.is_last => {}
+        Mode::Sync => tracing::warn!("Redis synchronous debugging eval session ended"),
+        Mode::OnCopies => tracing::warn!("Lua debugging session on copies of the keys ended"),
     }
-}
-
-/// Runs the script. `None`: it has to wait, and nothing was done.
-fn attempt<E: Env>(
-    shared: &Arc<Shared<E>>,
-    functions: &HostFns<E>,
-    batch_state: &BatchState,
-    local: &mut Local,
-    long_command: &LongCommand,
-    args: Args,
-    mode: Mode,
-) -> Option<Answer> {
-    let engine = &shared.engine;
-    let mut session = long_command.session.lend();
-    let mut out = Reply::new(session.is_resp3);
-    let mut host = NodeHost {
-        is_exclusive: mode == Mode::Sync,
-        ..NodeHost::new(functions, shared, &long_command.client, batch_state)
-    };
-    local.ticked = (shared.env.ticks())();
-    // Those of the thread before the last, which is the control thread.
-    let stats = &shared.stats[shared.stats.len() - 2];
-    let raw = Some(&*long_command.raw);
-    let outcome = match mode {
-        Mode::OnCopies => {
-            let seed = [shared.env.rand(), shared.env.rand()];
-            let mut context = batch_state.exec_context(shared, stats, local, &mut host, None);
-            execute_on_copies(&mut context, &mut session, long_command.spec, args, seed, &mut out)
-        }
-        Mode::Sync => {
-            let closed = engine.keyspace.gate().try_close()?;
-            if batch_state.is_outdated(&shared.state) {
-                return None;
-            }
-            let is_lfu = batch_state.settings.engine.maxmemory_policy.is_lfu();
-            engine.keyspace.set_clock(engine::keys::lru::fresh(batch_state.now.wall.0, is_lfu));
-            let mut context = batch_state.exec_context(shared, stats, local, &mut host, Some(&closed));
-            execute(&mut context, &mut session, &Ok(long_command.spec), args, raw, &mut out)
-        }
-    };
-    if !matches!(outcome, Outcome::Done) {
-        return None;
-    }
-    let is_gated = mode == Mode::Sync && shared.state.is_gated.load(Ordering::Acquire);
-    let until = if is_gated && shared.state.is_read_gated.load(Ordering::Acquire) {
-        shared.feed.end().0
-    } else if is_gated && session.written != long_command.session.written {
-        session.written
-    } else {
-        0
-    };
-    if mode == Mode::OnCopies {
-        session.written = long_command.session.written;
-    }
-    // W12: as for a worker's commands.
-    let is_void = batch_state.has_lost_lease(shared);
-    let emptied = host.emptied.take();
-    Some(Answer {
-        reply: out.take(),
-        session,
-        until,
-        term: batch_state.term,
-        is_void,
-        was_open: false,
-        emptied,
-    })
+    let line = line.clone();
+    shared.persist.after_saving(done.emptied.take(), move || line.answer(done));
 }

@@ -13,6 +13,7 @@ mod cold_values;
 pub mod connection;
 mod cron;
 pub(crate) mod cron_pace;
+mod executor;
 mod graph_jobs;
 mod held;
 pub mod host;
@@ -39,15 +40,14 @@ use crate::shared::batch_state::CachedState;
 pub use poll_delay::LastSeen;
 
 use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
-use crate::client::pubsub::{Space, Subscriptions};
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::memory::lazy_free::Freeing;
 use crate::observe;
 use crate::observe::samples::Sample;
 use crate::route::Router;
-use crate::shared::Shared;
 use crate::shared::held_replies::Released;
+use crate::shared::{Shared, Thread};
 use batch::Batch;
 use connection::{Connection, Phase};
 use crossbeam::utils::CachePadded;
@@ -63,7 +63,7 @@ use proto::resp::Reply;
 use ready_queue::ReadyQueue;
 use sampler::Sampler;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -114,6 +114,7 @@ pub struct Worker<E: Env> {
     gate: RefCell<GateReader>,
     cached: RefCell<CachedState<E>>,
     poll_delay: RefCell<PollDelay>,
+    /// Connections that wait for a pause, or for a lock whose holder will not wake them.
     parked: RefCell<Vec<Rc<Connection<E>>>>,
     /// See [`storage::Holds::ended`].
     holds_ended: Cell<u64>,
@@ -122,6 +123,8 @@ pub struct Worker<E: Env> {
     unsent: RefCell<held::Unsent>,
     /// Room for the messages that are gathered from the inbox.
     pushes: Cell<pushes::Gathered>,
+    /// Messages that a batch has taken from the inbox, and left for its end.
+    set_aside: RefCell<VecDeque<WorkerMessage<E::Socket>>>,
     /// Values that connections wait for.
     trips: RefCell<cold_values::Trips>,
     /// When the parked ones run their commands again.
@@ -152,7 +155,7 @@ pub struct Worker<E: Env> {
     pub(crate) router: Router<E>,
 }
 
-/// When commands that found their slot held run again.
+/// When the parked connections run their commands again.
 #[derive(Default)]
 enum Retry {
     /// None did, at the last try.
@@ -198,6 +201,7 @@ impl<E: Env> Worker<E> {
             held: RefCell::default(),
             unsent: RefCell::default(),
             pushes: Cell::default(),
+            set_aside: RefCell::default(),
             trips: RefCell::default(),
             retry: RefCell::default(),
             early: RefCell::default(),
@@ -210,7 +214,7 @@ impl<E: Env> Worker<E> {
             indexing: Cell::new(false),
             ran: Cell::new(0),
             last_round: Cell::new((shared.started.mono, (0, 0))),
-            stats: shared.stats[index].clone(),
+            stats: shared.stats_of(Thread::Worker(index)).clone(),
             long_commands: RefCell::default(),
             scripts: scripts::Scripts::default(),
             jobs: RefCell::default(),
@@ -259,7 +263,7 @@ impl<E: Env> Worker<E> {
     #[inline]
     fn turn(self: &Rc<Self>) {
         if !self.inbox.is_empty() {
-            self.open_letters();
+            self.process_inbox();
             if self.is_stopped.get() {
                 return;
             }
@@ -281,7 +285,7 @@ impl<E: Env> Worker<E> {
         self.send_held();
         self.router.links.flush();
         self.see_to_holds();
-        self.see_to_parked();
+        self.schedule_retries();
     }
 
     /// Those who wait for a transaction over several shards go on as soon as a hold has ended, at whichever worker.
@@ -369,7 +373,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// Says when those run again whose slots were held.
-    fn see_to_parked(&self) {
+    fn schedule_retries(&self) {
         let mut retry = self.retry.borrow_mut();
         let is_waiting = matches!(*retry, Retry::Soon | Retry::At(_));
         if is_waiting || self.parked.borrow().is_empty() && matches!(*retry, Retry::None) {
@@ -385,16 +389,16 @@ impl<E: Env> Worker<E> {
             _ if self.shared.pause.holds_writes(self.shared.env.now().mono) => {
                 Retry::At(Box::pin(tokio::time::sleep(PAUSE_ROUND)))
             }
-            _ => Retry::At(Box::pin(tokio::time::sleep(Duration::from_millis(1)))),
+            _ => Retry::At(Box::pin(tokio::time::sleep(crate::shared::exclusive::POLL))),
         };
     }
 
     /// Opens what came by now: messages that were posted before a command was sent are opened before it runs. So a client
     /// that has a reply, whatever its worker, finds the others told of what that command did.
-    fn open_letters(self: &Rc<Self>) {
-        let mut pushes = self.pushes.take();
+    fn process_inbox(self: &Rc<Self>) {
+        let (mut pushes, mut set_aside) = (self.pushes.take(), self.set_aside.take());
         while !self.is_stopped.get()
-            && let Some(message) = self.inbox.take()
+            && let Some(message) = set_aside.pop_front().or_else(|| self.inbox.take())
         {
             if !matches!(message, WorkerMessage::Cron) {
                 self.inbox.set_wants_cron(true);
@@ -443,7 +447,7 @@ impl<E: Env> Worker<E> {
     /// Does what one is told of a client.
     fn heed(&self, connection: &Rc<Connection<E>>, note: ClientMessage) {
         match note {
-            ClientMessage::Reply { bytes, written } => self.answer(connection, &bytes, written),
+            ClientMessage::Reply { bytes, written } => self.answer(connection, bytes, written),
             ClientMessage::Retry => self.run_again(connection),
             ClientMessage::Push(message) => self.push_to(connection, [&message].into_iter(), &mut Vec::new()),
             ClientMessage::Kill { is_soft } => connection.close(is_soft),
@@ -547,7 +551,10 @@ impl<E: Env> Worker<E> {
             self.end_wait(&waiter);
         }
         engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
-        self.unsubscribe(&connection.client, &connection.subscriptions.borrow());
+        self.shared
+            .pubsub_at(connection.client.door)
+            .unsubscribe_all(connection.id, &connection.subscriptions.borrow());
+        connection.session.borrow_mut().leave_lock_queue();
         self.shared.tracking.end(connection.id);
         self.drop_job(connection.id);
         self.postpone(connection, false);
@@ -556,15 +563,6 @@ impl<E: Env> Worker<E> {
         }
         crate::replica::forget_client(&self.shared, connection.id);
         self.shared.clients.remove(connection.id);
-    }
-
-    fn unsubscribe(&self, client: &Client, subscriptions: &Subscriptions) {
-        let pubsub = self.shared.pubsub_at(client.door);
-        for (space, names) in
-            [Space::Channel, Space::Pattern, Space::Sharded].into_iter().zip(&subscriptions.spaces)
-        {
-            names.iter().for_each(|name| pubsub.unsubscribe(space, name, client.id));
-        }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

@@ -1,11 +1,16 @@
 //! Messages that clients get unasked: of channels, keyspace events, invalidations and MONITOR. A worker gathers those in its inbox, so
 //! that one system call sends many.
+//!
+//! A write posts its messages before it unlocks its keys. The worker looks for a client's messages after each of its commands. So an
+//! invalidation follows the reply that it outdates, and is at most one reply late.
 
 use super::Worker;
-use super::connection::Connection;
-use crate::client::inbox::ClientMessage;
+use super::connection::{Connection, Phase};
+use crate::client::inbox::{ClientMessage, WorkerMessage};
 use crate::client::message::Message;
 use crate::env::Env;
+use engine::Session;
+use proto::resp::Reply;
 use std::rc::Rc;
 
 /// Deliveries that are gathered before any is made. Choice: gathering them takes less than a millisecond, and each of 1,000 subscribers gets
@@ -37,6 +42,60 @@ impl Gathered {
 }
 
 impl<E: Env> Worker<E> {
+    /// Adds the client's messages to its replies, in the middle of a batch. `reply_start`: where the last reply begins.
+    #[inline(never)]
+    pub(super) fn add_pushes(
+        &self,
+        to: &Connection<E>,
+        session: &Session,
+        out: &mut Reply,
+        reply_start: usize,
+    ) {
+        let mut pushes = self.take_pushes(to.id, session);
+        if let Some(was_resp3) = to.ended_subscription.take() {
+            let reply = out.split_off(reply_start);
+            for push in pushes.extract_if(.., |push| push.is_of_subscription(was_resp3)) {
+                out.raw(&push);
+            }
+            out.raw(&reply);
+        }
+        for push in pushes.iter().filter(|push| push.is_for(session)) {
+            out.raw(push);
+        }
+    }
+
+    /// Empties the inbox in the middle of a batch, and returns the messages for one client. Clients that come later in the batch get
+    /// theirs now. The rest waits for the end of the batch.
+    pub(super) fn take_pushes(&self, client: u64, session: &Session) -> Vec<Message> {
+        let pubsub = &self.shared.pubsub;
+        // The messages of one write stay together.
+        let may_be_partial = session.is_subscribed() && (pubsub.is_delivering() || !self.inbox.is_empty());
+        let held = may_be_partial.then(|| pubsub.hold_deliveries());
+        let (count, mut own) = (self.inbox.len(), Vec::new());
+        drop(held);
+        let mut is_left = |push: &Message, id: u64| {
+            match self.connection(id) {
+                _ if id == client => own.push(push.clone()),
+                Some(other) if other.phase() == Phase::InBatch && push.is_for(&other.session.borrow()) => {
+                    self.stats().net_out.add(push.len() as u64);
+                    other.queue_shared(push.clone(), self.released());
+                }
+                Some(other) if other.phase() == Phase::InBatch => {}
+                _ => return true,
+            }
+            false
+        };
+        for mut message in std::iter::from_fn(|| self.inbox.take()).take(count) {
+            match &mut message {
+                WorkerMessage::Client(id, ClientMessage::Push(push)) if !is_left(push, *id) => continue,
+                WorkerMessage::Push(push, ids) => ids.retain(|id| is_left(push, *id)),
+                _ => {}
+            }
+            self.set_aside.borrow_mut().push_back(message);
+        }
+        own
+    }
+
     /// Sends all that is gathered, each client's messages in their order.
     pub(super) fn send_pushes(&self, Gathered { messages, receivers, joined }: &mut Gathered) {
         receivers.sort_by_key(|(client, _)| *client);
@@ -61,7 +120,8 @@ impl<E: Env> Worker<E> {
         joined: &mut Vec<u8>,
     ) {
         let (released, is_single) = (self.released(), pushes.len() == 1);
-        for message in pushes {
+        let session = connection.session.borrow();
+        for message in pushes.filter(|push| !connection.hold_push(push) && push.is_for(&session)) {
             self.stats().net_out.add(message.len() as u64);
             if joined.len() + message.len() > JOINED_BYTES_MAX {
                 connection.send(joined, 0, released);

@@ -193,7 +193,7 @@ impl<E: Env> Worker<E> {
     fn lose(&self, client: &Client, error: &std::io::Error) {
         tracing::warn!(client = client.id, peer = %client.peer, %error, "closed: it could not be moved to another worker");
         if let Some(subscriptions) = lock(&client.moving_subscriptions).take() {
-            self.unsubscribe(client, &subscriptions);
+            self.shared.pubsub_at(client.door).unsubscribe_all(client.id, &subscriptions);
         }
         crate::replica::forget_client(&self.shared, client.id);
         self.shared.clients.remove(client.id);

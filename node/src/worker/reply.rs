@@ -8,8 +8,8 @@ use super::{Core, LONG_REPLY_BYTES, Worker};
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
+use crate::shared::held_replies::{Ending, Shown};
 use crate::shared::tallies::Tally;
-use engine::STAGED;
 use proto::Now;
 use proto::resp::Reply;
 use std::rc::Rc;
@@ -29,22 +29,14 @@ impl<E: Env> Worker<E> {
         result: &GroupResult,
     ) {
         let session = connection.session.borrow();
-        let state = &self.shared.state;
         let is_staged = core.local.staging.is_used();
-        let until = if !state.is_gated.load(Ordering::Acquire) {
-            0
-        } else if result.is_data && state.is_read_gated.load(Ordering::Acquire) {
-            match (result.is_plain, is_staged) {
-                // Such as DBSIZE and a search: they see writes of other workers without the locks of their slots.
-                (false, _) => self.shared.feed.end().0,
-                (true, false) => self.shared.feed.committed_end().0,
-                (true, true) => STAGED,
-            }
-        } else if session.written != written_before {
-            session.written
-        } else {
-            0
+        let shown = match (result.is_data, result.is_plain, is_staged) {
+            (false, ..) => Shown::Nothing,
+            (true, false, _) => Shown::Everything,
+            (true, true, false) => Shown::Committed,
+            (true, true, true) => Shown::Staged,
         };
+        let written = if session.written == written_before { 0 } else { session.written };
         // Replicas get the write first, all of a batch together.
         let is_after_replicas = session.written != written_before && self.shared.replication.outlets.is_any();
         // Others can change keys that it watches.
@@ -67,13 +59,16 @@ impl<E: Env> Worker<E> {
             && (1..=GATHERED_BYTES_MAX).contains(&bytes)
             && !connection.has_output();
         let is_late = is_after_replicas || is_gathered;
-        let released = self.released();
-        let is_of_term = result.is_data || until > 0;
+        // A command that is answered later has read nothing. It may be what has ended the lease, as CLUSTER REPLICATE does.
+        let has_lost_lease =
+            result.is_data && result.ran > result.later && batch_state.has_lost_lease(&self.shared);
+        let ending = Ending { term: batch_state.term, written, shown, has_lost_lease };
+        let Some((until, released)) = self.shared.reply_condition(ending) else {
+            core.out = Reply::with_references(false);
+            return connection.close(false);
+        };
         let until = if is_staged { until | AFTER_BATCH } else { until };
-        if released.term != batch_state.term && is_of_term {
-            // What ran here is not acknowledged: its outcome is not known.
-            connection.set_phase(Phase::Closed);
-        } else if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, batch_state.settings) {
+        if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, batch_state.settings) {
             connection.close(false);
         } else if core.out.has_references() && !connection.is_closed() {
             connection.send_reply(&mut core.out, until, released);
@@ -97,6 +92,24 @@ impl<E: Env> Worker<E> {
         if !is_held && !connection.is_at_ease() && !connection.is_blocked_at_ease() {
             connection.wake();
         }
+    }
+
+    /// As [`Worker::reply`], outside of a batch.
+    pub(super) fn reply_late(&self, connection: &Rc<Connection<E>>, reply: &mut Reply, ending: Ending) {
+        let (bytes, settings, now) = (reply.total_len(), self.shared.settings(), self.shared.env.now());
+        let Some((until, released)) = self.shared.reply_condition(ending) else {
+            return connection.close(false);
+        };
+        if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, &settings) {
+            return connection.close(false);
+        }
+        self.stats().net_out.add(bytes as u64);
+        self.stats().writes.add(u64::from(bytes > 0));
+        self.describe(connection, 0, now);
+        connection.send_reply(reply, until, released);
+        self.hold(connection, until, released, false);
+        self.check_output(connection, &settings, now);
+        self.go_on(connection);
     }
 
     /// Whether so many bytes more are above the client's hard limit: then it gets none of them.

@@ -123,6 +123,10 @@ impl<E: Env> Worker<E> {
             self.send_on_its_way(batch, &batch.items[at], connection, view, way);
             connection.session.borrow_mut().is_sent_on = false;
             if count == 0 {
+                if connection.session.borrow().tracking().is_some() {
+                    let pushes = self.take_pushes(connection.id, &connection.session.borrow());
+                    self.push_to(connection, pushes.iter(), &mut Vec::new());
+                }
                 connection.client.saw(1, batch_state.now);
                 at += 1;
                 continue;
@@ -133,6 +137,8 @@ impl<E: Env> Worker<E> {
             }
             at += count;
         }
+        // A command that has waited here may have gone to another node.
+        connection.session.borrow_mut().leave_lock_queue();
         self.put_off(connection, batch, at..end);
         self.shared.clients.count_bytes(&connection.client);
         self.shared.evict_clients();

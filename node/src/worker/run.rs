@@ -9,7 +9,6 @@ use super::scripts::GateMode;
 use super::staging::runs_beside_stage;
 use super::{Core, Worker, lua_debugger};
 use crate::acl::state::Renewed;
-use crate::client::inbox::PendingReply;
 use crate::client::inbox::{ClientMessage, WorkerMessage};
 use crate::client::registry::Door;
 use crate::env::Env;
@@ -20,21 +19,25 @@ use engine::execute::session::Face;
 use engine::regions::{Errand, home};
 use engine::spec::flag;
 use engine::{Args, ExecContext, FastPath, Outcome, Session, Spec, execute};
-use proto::Mono;
 use proto::resp::Reply;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use storage::{GateClosed, GateInside};
+use std::time::Duration;
+use storage::GateInside;
+
+/// A batch whose time is older than this after a wait for the global lock ends, so that no time to live is cut short. Choice: a worker can
+/// lose its core for as long.
+const WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// Being under the global lock, for a batch.
 pub(super) struct Inside<'a> {
     gate: GateInside<'a>,
     /// The gate was left: what was true for the batch may be no more.
     has_left: bool,
-    /// A slow script holds the global lock exclusively: the rest of the batch does without.
+    /// Another holds the global lock exclusively, and the rest of the batch queues for it.
     is_given_up: bool,
-    /// The worker has waited for the global lock, so the time in its [`BatchState`] is old.
+    /// Somebody has had the global lock exclusively, so the time in the [`BatchState`] may be old.
     has_waited: bool,
 }
 
@@ -52,8 +55,20 @@ enum Entry {
     Inside,
     /// What was read for the batch is true no more: it runs in another.
     Outdated,
-    /// A slow script has it closed.
+    /// Another has it closed.
     Outside,
+}
+
+/// Where a command begins that does not take the fast path.
+#[derive(Clone, Copy)]
+enum Way {
+    /// In the batch. With `may_move` it goes to the side thread if it finds much to do.
+    Here {
+        may_move: bool,
+    },
+    /// On a stack of its own, from which it can move to another thread.
+    Script,
+    SideThread,
 }
 
 /// How far a batch has been got ready.
@@ -71,7 +86,7 @@ pub(super) struct GroupResult {
     /// How many ran; the others are put off.
     pub ran: usize,
     /// How many of these are answered later.
-    later: usize,
+    pub later: usize,
     /// Replies may show data.
     pub is_data: bool,
     /// They were no other commands than those of a fast path: the session is as it was.
@@ -162,7 +177,7 @@ impl<E: Env> Worker<E> {
 
     fn run_commands(self: &Rc<Self>, batch: &mut Batch<E>) {
         if !self.inbox.is_empty() {
-            self.open_letters();
+            self.process_inbox();
         }
         self.shared.replication.arrivals.await_all();
         let cached = &mut *self.cached.borrow_mut();
@@ -172,6 +187,9 @@ impl<E: Env> Worker<E> {
             }
             self.run_groups(batch_state, batch);
         });
+        if !self.set_aside.borrow().is_empty() {
+            self.process_inbox();
+        }
     }
 
     /// Evicts before anything runs, whatever it is, as Redis does before each command. A client that tracks what went learns of
@@ -187,41 +205,34 @@ impl<E: Env> Worker<E> {
             // Whether there is room is the business of each command that needs some.
             self.evict(batch_state);
         }
-        self.open_letters();
+        self.process_inbox();
     }
 
     fn run_groups(self: &Rc<Self>, batch_state: &BatchState, batch: &mut Batch<E>) {
-        self.shared.engine.keyspace.set_clock(engine::keys::lru::fresh(
-            batch_state.now.wall.0,
-            batch_state.settings.engine.maxmemory_policy.is_lfu(),
-        ));
         let mut groups = std::mem::take(&mut batch.groups);
         let mut ahead = Ahead::default();
         {
             let mut core = self.core.borrow_mut();
-            core.local.ticked = (self.shared.env.ticks())();
+            batch_state.start_clocks(&self.shared, &mut core.local);
             self.begin_staging(&mut core);
             core.gathers_replies = groups.len() > 1;
             core.sampler.begin(self.shared.observe.samples.interval_max());
             let mut gate = self.gate.borrow_mut();
             let mut inside =
                 Inside { gate: gate.stand_before(), has_left: true, is_given_up: false, has_waited: false };
-            let mut is_time_old = false;
             let poll_delay = &mut *self.poll_delay.borrow_mut();
             for group in &groups {
                 poll_delay.count(&group.connection.last_seen);
-                inside.has_left |= inside.gate.give_way_soon();
-                if !inside.gate.is_inside() {
-                    self.goes_inside(&mut inside, batch_state);
+                if inside.gate.give_way_soon() {
+                    (inside.has_left, inside.has_waited) = (true, true);
                 }
-                is_time_old |= std::mem::take(&mut inside.has_waited);
                 let (core, inside, ahead) = (&mut core, &mut inside, &mut ahead);
-                let mut run = |state: &BatchState| match state.view.filter(|_| group.connection.is_routed()) {
-                    Some(view) => self.run_routed(core, inside, batch, group, state, view, ahead),
-                    None => _ = self.run_group(core, inside, batch, group, group.items.end, state, ahead),
-                };
-                // The worker keeps the lock while it reads the time again. A later batch could lose it to the next script.
-                if is_time_old { BatchState::with(&self.shared, run) } else { run(batch_state) }
+                match batch_state.view.filter(|_| group.connection.is_routed()) {
+                    Some(view) => self.run_routed(core, inside, batch, group, batch_state, view, ahead),
+                    None => {
+                        _ = self.run_group(core, inside, batch, group, group.items.end, batch_state, ahead)
+                    }
+                }
             }
             self.end_staging(&mut core, &groups);
             core.sampler.end(batch.items.len());
@@ -252,7 +263,7 @@ impl<E: Env> Worker<E> {
         }
         let mut session = connection.session.borrow_mut();
         let (written, is_hop) = (session.written, session.face == Face::Hop);
-        let looked_up = || self.stats().hits.get() + self.stats().misses.get() + self.scripts.with_keys.get();
+        let looked_up = || self.stats().lookups() + self.scripts.with_keys.get();
         let looked_up_before = looked_up();
         let mut result = self.run_items(core, inside, batch, group, batch_state, &mut session, ahead);
         let is_touched = looked_up() != looked_up_before || session.written != written;
@@ -267,11 +278,6 @@ impl<E: Env> Worker<E> {
         drop(session);
         if result.ran > 0 && connection.is_ready() {
             self.postpone(connection, false);
-        }
-        if result.is_data && result.ran > result.later && batch_state.has_lost_lease(&self.shared) {
-            // W12: what was read may belong to another primary by now; no client may see it as an answer. What is answered
-            // later read nothing: it may be what ended the lease, such as CLUSTER REPLICATE.
-            connection.set_phase(Phase::Closed);
         }
         let has_run_all = result.ran == group.items.len();
         if !has_run_all {
@@ -322,6 +328,10 @@ impl<E: Env> Worker<E> {
         let mut result = GroupResult { is_plain: true, ..GroupResult::default() };
         let (mut ran_plain, mut is_ready) = (None, connection.is_ready());
         let mut large_bytes = batch_state.large_bytes;
+        let mut takes_pushes = session.takes_pushes();
+        if takes_pushes {
+            self.add_pushes(connection, session, out, 0);
+        }
         let mut fast_path = open(&mut context, session, &batch.items[group.items.clone()], out);
         for place in group.items.clone() {
             // Clients may write a whole pipeline before they read: all of it is served, a part at a time.
@@ -359,20 +369,25 @@ impl<E: Env> Worker<E> {
                 let inside = (&mut *inside, entry);
                 outcome =
                     self.run_item(&mut context, session, inside, connection, batch, item, batch_state, out);
+                if !matches!(outcome, Outcome::Busy(_)) {
+                    session.leave_lock_queue();
+                }
+                takes_pushes |= session.takes_pushes();
                 fast_path = open(&mut context, session, &batch.items[place + 1..group.items.end], out);
                 is_ready = connection.is_ready();
             } else {
                 ran_plain = item.spec;
             }
-            if (item.raw.len as usize).max(out.len() - before) >= large_bytes {
-                self.was_large(connection, batch, item, out.len() - before, batch_state.now.mono);
+            let bytes = (item.raw.len as usize, out.total_len_since(before));
+            if bytes.0.max(bytes.1) >= large_bytes {
+                self.note_sizes(connection, &batch.args(item), bytes, &outcome, batch_state);
             }
             result.ran += 1;
             let mut outcome = match outcome {
-                Outcome::Done => continue,
+                Outcome::Done if !takes_pushes => continue,
                 outcome => outcome,
             };
-            result.is_plain = false;
+            result.is_plain &= matches!(outcome, Outcome::Done);
             if matches!(outcome, Outcome::Cold) {
                 close(&mut fast_path, &mut context);
                 let rest = Group { connection: connection.clone(), items: place..group.items.end };
@@ -392,7 +407,11 @@ impl<E: Env> Worker<E> {
                 );
                 (result.ran, result.later) = (result.ran + added, result.later + added);
             }
-            self.keep(connection, item, outcome, batch_state, &mut result);
+            if takes_pushes && matches!(outcome, Outcome::Done) {
+                self.add_pushes(connection, session, out, before);
+                continue;
+            }
+            self.keep(connection, session, item, outcome, batch_state, &mut result);
             is_ready = connection.is_ready();
         }
         fast_path.into_iter().for_each(|fast_path| fast_path.close(&mut context));
@@ -424,9 +443,7 @@ impl<E: Env> Worker<E> {
                     .is_ok_and(|spec| errand.add(context, session, spec, args))
         };
         let added = batch.items[next].iter().take_while(goes_along).count();
-        let reply =
-            PendingReply::new(self.shared.inbox_of(&connection.client).clone(), session.id, session.is_resp3);
-        self.shared.regions.send_home(errand, session, reply);
+        self.send_errand(connection, session, errand);
         added
     }
 
@@ -461,6 +478,7 @@ impl<E: Env> Worker<E> {
     fn keep(
         &self,
         connection: &Rc<Connection<E>>,
+        session: &Session,
         item: &Item,
         outcome: Outcome,
         batch_state: &BatchState,
@@ -479,8 +497,9 @@ impl<E: Env> Worker<E> {
                 if !connection.has_values.get() {
                     self.postpone(connection, batch_state.status.is_paused);
                 }
-                connection.set_phase(Phase::Parked);
-                self.parked.borrow_mut().push(connection.clone());
+                if !connection.park(session) {
+                    self.parked.borrow_mut().push(connection.clone());
+                }
                 result.ran -= 1;
             }
             Outcome::Blocked(waiter) => self.block(connection, waiter),
@@ -511,28 +530,16 @@ impl<E: Env> Worker<E> {
 
     /// Goes under the global lock, where it is not, and looks whether the batch's state still holds.
     fn enter(&self, inside: &mut Inside, batch_state: &BatchState) -> Entry {
-        if !inside.gate.is_inside() && !self.goes_inside(inside, batch_state) {
+        inside.is_given_up = inside.is_given_up || !inside.gate.return_soon();
+        if inside.is_given_up {
             return Entry::Outside;
         }
-        if inside.has_waited || inside.has_left && batch_state.is_outdated(&self.shared.state) {
+        let is_old = inside.has_waited && self.shared.env.now().mono.since(batch_state.now.mono) > WAIT_MAX;
+        if is_old || batch_state.is_outdated(&self.shared.state) {
             return Entry::Outdated;
         }
         inside.has_left = false;
         Entry::Inside
-    }
-
-    /// False: a slow script holds the global lock exclusively.
-    fn goes_inside(&self, inside: &mut Inside, batch_state: &BatchState) -> bool {
-        inside.has_left = true;
-        let slow_ms = batch_state.settings.engine.busy_reply_threshold_ms;
-        while !inside.is_given_up && !inside.gate.return_soon() {
-            inside.has_waited = true;
-            let now = self.shared.env.now().mono;
-            // A script that is slow and not outside has closed it.
-            inside.is_given_up = self.shared.engine.keyspace.gate().is_held()
-                && self.shared.engine.scripts.control.is_slow(now, slow_ms);
-        }
-        inside.gate.is_inside()
     }
 
     /// Runs any command.
@@ -572,6 +579,10 @@ impl<E: Env> Worker<E> {
         match entry {
             Entry::Inside => {}
             Entry::Outdated => return Outcome::again_later(),
+            Entry::Outside if !engine.keyspace.gate().is_held() || self.shared.busy_script().is_none() => {
+                self.shared.queue_at_gate(&mut session.ticket);
+                return Outcome::again_later();
+            }
             Entry::Outside if resolved.as_ref().is_ok_and(|spec| spec.runs_outside_the_gate()) => {
                 if batch_state.is_outdated(&self.shared.state) {
                     return Outcome::again_later();
@@ -579,122 +590,72 @@ impl<E: Env> Worker<E> {
             }
             Entry::Outside => {
                 self.drop_job(connection.id);
-                return long_commands::gate_is_held(&self.shared, context, session, &resolved, out);
+                return self.shared.refuse_or_wait(context, session, &resolved, out);
             }
         }
-        let send_on = |spec, session: &mut Session, out: &mut Reply| {
-            let spans = item.args(&batch.spans);
-            self.send_long_command(
-                connection,
-                spec,
-                batch.raw_to_send(item),
-                spans,
-                item.raw.start,
-                session,
-                out,
-            )
+        let Ok(spec) = resolved else { return execute(context, session, &resolved, args, None, out) };
+        // A command for a home region is only sent there. While all get BUSY, nothing is queued behind the slow script.
+        let must_stay =
+            batch_state.status.is_busy || home::is_for_home(engine, context.settings, session, spec, args);
+        let parts = (batch.raw(item), item.args(&batch.spans), item.raw.start);
+        if !must_stay
+            && let Some(outcome) = lua_debugger::intercept(self, connection, spec, args, parts, session, out)
+        {
+            return outcome;
+        }
+        let way = if must_stay {
+            Way::Here { may_move: false }
+        } else {
+            self.way_of(spec, args, item, session, batch_state)
         };
-        let settings = &batch_state.settings.engine;
-        let is_for_home =
-            resolved.as_ref().is_ok_and(|spec| home::is_for_home(engine, settings, session, spec, args));
-        // While a slow script runs, it would stand behind that, of which it is to be told.
-        let may_leave = resolved.as_ref().is_ok_and(|spec| {
-            !batch_state.status.is_busy
-                && !is_for_home
-                && LongCommands::may_leave(&self.shared, spec, session)
-                && !self.long_commands.borrow().is_refused(batch_state.now.mono)
-        });
-        if let Ok(spec) = &resolved
-            && may_leave
-            && !spec.has(flag::LONG)
-            && LongCommands::is_large(spec, args, item.raw.len, session)
-        {
-            return send_on(*spec, session, out);
-        }
-        if let Ok(spec) = &resolved
-            && spec.has(flag::LONG)
-            && !is_for_home
-            && !spec.has(flag::DETACHES)
-            && !batch_state.status.is_busy
-        {
-            let parts = (batch.raw(item), item.args(&batch.spans), item.raw.start);
-            if let Some(outcome) = lua_debugger::intercept(self, connection, spec, args, parts, session, out)
-            {
-                return outcome;
+        let command = (batch, item, batch_state);
+        let mut outcome = match way {
+            Way::SideThread => Outcome::Elsewhere,
+            Way::Script => {
+                self.run_script(context, session, connection, (spec, GateMode::Shared), command, out)
             }
-            let choice = self.long_commands.borrow().choose(&self.shared, spec, args, session);
-            if let Choice::Aside = choice {
-                if !spec.has(flag::SCRIPT) || LongCommands::is_large(spec, args, item.raw.len, session) {
-                    return send_on(*spec, session, out);
-                }
-                let command = (batch, item, batch_state);
-                let mut outcome =
-                    self.run_script(context, session, connection, (spec, GateMode::Shared), command, out);
-                if matches!(outcome, Outcome::NeedsGate) {
-                    outcome = self.outside_gate(inside, session, |session| {
-                        self.run_script(
-                            context,
-                            session,
-                            connection,
-                            (spec, GateMode::Exclusive),
-                            command,
-                            out,
-                        )
-                    });
-                }
-                return match outcome {
-                    Outcome::Elsewhere => send_on(*spec, session, out),
-                    Outcome::NeedsGate => {
-                        long_commands::gate_is_held(&self.shared, context, session, &resolved, out)
-                    }
-                    outcome => outcome,
+            Way::Here { may_move } => {
+                let of_batch = std::mem::replace(&mut context.may_move, may_move);
+                context.first_key = batch.keys(item).first().copied();
+                let outcome = if spec.has(flag::DETACHES) {
+                    self.run_detaching(context, session, connection, (spec, args), (batch, item), out)
+                } else {
+                    execute(context, session, &resolved, args, Some(parts.0), out)
                 };
+                (context.may_move, context.first_key) = (of_batch, None);
+                outcome
             }
-        }
-        let may_move = std::mem::replace(&mut context.may_move, may_leave);
-        context.first_key = batch.keys(item).first().copied();
-        let outcome = match &resolved {
-            Ok(spec) if spec.has(flag::DETACHES) => {
-                self.run_detaching(context, session, connection, (spec, args), (batch, item), out)
-            }
-            _ => execute(context, session, &resolved, args, Some(batch.raw(item)), out),
         };
-        context.may_move = may_move;
-        context.first_key = None;
+        if matches!(outcome, Outcome::NeedsGate) {
+            (inside.has_left, inside.has_waited) = (true, true);
+            inside.gate.leave();
+            self.commit_staged(session);
+            outcome = match way {
+                Way::Script => {
+                    self.run_script(context, session, connection, (spec, GateMode::Exclusive), command, out)
+                }
+                _ => self.run_alone(context, session, connection, spec, command, out),
+            };
+        }
         match outcome {
-            Outcome::Elsewhere => {
-                let spec = resolved.as_ref().expect("a script's command was found");
-                send_on(*spec, session, out)
-            }
-            Outcome::NeedsGate => self.outside_gate(inside, session, |session| {
-                self.run_alone(
-                    context,
-                    session,
-                    connection,
-                    &resolved,
-                    args,
-                    batch.raw(item),
-                    batch_state,
-                    out,
-                )
-            }),
+            Outcome::Elsewhere => self.send_long_command(connection, spec, (batch, item), session, out),
             outcome => outcome,
         }
     }
 
-    /// Leaves the global lock for a command that takes it exclusively.
-    fn outside_gate(
-        &self,
-        inside: &mut Inside,
-        session: &mut Session,
-        run: impl FnOnce(&mut Session) -> Outcome,
-    ) -> Outcome {
-        inside.has_left = true;
-        inside.gate.leave();
-        self.commit_staged(session);
-        let outcome = run(session);
-        inside.gate.return_soon();
-        outcome
+    fn way_of(&self, spec: &Spec, args: Args, item: &Item, session: &Session, state: &BatchState) -> Way {
+        let long_commands = self.long_commands.borrow();
+        if !LongCommands::may_leave(&self.shared, spec, session) || long_commands.is_refused(state.now.mono) {
+            return Way::Here { may_move: false };
+        }
+        let is_large = LongCommands::is_large(spec, args, item.raw.len, session);
+        let is_aside = || matches!(long_commands.choose(&self.shared, spec, args, session), Choice::Aside);
+        let leaves = if spec.has(flag::LONG) { !spec.has(flag::DETACHES) && is_aside() } else { is_large };
+        match leaves {
+            true if spec.has(flag::SCRIPT) && !is_large => Way::Script,
+            true => Way::SideThread,
+            false => Way::Here { may_move: true },
+        }
     }
 
     /// Runs the first command of a group, which reads what it needs from the disk while the others wait.
@@ -723,25 +684,18 @@ impl<E: Env> Worker<E> {
         context: &mut ExecContext,
         session: &mut Session,
         connection: &Rc<Connection<E>>,
-        resolved: &Result<&'static Spec, engine::Error>,
-        args: Args,
-        raw: &[u8],
-        batch_state: &BatchState,
+        spec: &'static Spec,
+        (batch, item, batch_state): (&Batch<E>, &Item, &BatchState),
         out: &mut Reply,
     ) -> Outcome {
-        // Who is inside for long is a script on a side thread: it may be ended only while others are served.
-        let closed: Option<GateClosed<'_>> = self.shared.engine.keyspace.gate().try_close();
-        if closed.is_none() {
-            return long_commands::gate_is_held(&self.shared, context, session, resolved, out);
-        }
-        if batch_state.is_outdated(&self.shared.state) {
-            return Outcome::again_later();
-        }
+        let Some(closed) = batch_state.lock_exclusively(&self.shared, session) else {
+            return self.shared.refuse_or_wait(context, session, &Ok(spec), out);
+        };
         let start = out.len();
         let mut host = self.host(connection, batch_state, true);
         let mut alone =
-            batch_state.exec_context(&self.shared, self.stats(), context.local, &mut host, closed.as_ref());
-        let outcome = execute(&mut alone, session, resolved, args, Some(raw), out);
+            batch_state.exec_context(&self.shared, self.stats(), context.local, &mut host, Some(&closed));
+        let outcome = execute(&mut alone, session, &Ok(spec), &batch.args(item), Some(batch.raw(item)), out);
         context.report_ticks = alone.report_ticks;
         drop(closed);
         match host.emptied.take() {
@@ -784,22 +738,26 @@ impl<E: Env> Worker<E> {
 
     /// A command whose request or reply is long, or that is looked at for HOTKEYS.
     #[cold]
-    fn was_large(
+    fn note_sizes(
         &self,
-        connection: &Rc<Connection<E>>,
-        batch: &Batch<E>,
-        item: &Item,
-        reply: usize,
-        now: Mono,
+        of: &Connection<E>,
+        args: Args,
+        bytes: (usize, usize),
+        outcome: &Outcome,
+        state: &BatchState,
     ) {
-        let sample = &mut *self.sample.borrow_mut();
-        if sample.is_on() {
-            self.shared.observe.samples.add(sample, (item.raw.len as usize, reply), now);
+        if outcome.is_to_run_again() || of.is_long_command.get() {
+            // It is noted when it has run.
+            return drop(self.sample.take());
         }
-        let args = batch.args(item);
-        if let Ok(spec) = self.shared.engine.table.find(&args) {
-            observe::was_large(&self.shared, &connection.client, spec, &args, item.raw.len as usize, reply);
-        }
+        observe::note_sizes(
+            &self.shared,
+            &of.client,
+            args,
+            bytes,
+            &mut self.sample.borrow_mut(),
+            state.now.mono,
+        );
     }
 
     /// Users have changed: the connection's own may have other rights now, or be gone.
@@ -831,9 +789,6 @@ impl<E: Env> Worker<E> {
         for item in &batch.items[items] {
             input.extend_from_slice(batch.raw(item));
         }
-        input.extend_from_slice(&connection.input.borrow());
-        *connection.input.borrow_mut() = input;
-        *connection.partial.borrow_mut() = None;
-        connection.has_deferred.set(true);
+        connection.put_back(input);
     }
 }

@@ -9,18 +9,17 @@
 use super::Worker;
 use super::batch::{Batch, Item};
 use super::connection::Connection;
-use super::host::{HostFns, NodeHost};
+use super::executor::{Access, Call, Executor};
 use crate::client::inbox::Done;
 use crate::client::registry::Client;
 use crate::env::Env;
 use crate::env::task::spawn_local;
-use crate::observe::samples::Sample;
-use crate::shared::Shared;
+use crate::shared::Thread;
 use crate::shared::batch_state::{BatchState, CachedState};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use engine::script::aside::{Aside, OtherThread, STACK_BYTES};
-use engine::{ExecContext, Local, Outcome, STAGED, Session, Spec, execute};
+use engine::{ExecContext, Outcome, STAGED, Session, Spec};
 use proto::resp::{Reply, Span};
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
@@ -30,7 +29,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use storage::{GateClosed, GateReader, Keyspace};
+use storage::{GateReader, Keyspace};
 use tokio::sync::oneshot;
 
 /// How long a script holds up the other clients of its worker. Choice: as long as a command may ([`engine::keys::SizeLimit`]).
@@ -65,13 +64,9 @@ type Running<E> = Coroutine<(), Leaving, Box<Runner<E>>>;
 
 /// All that a script runs with.
 struct Runner<E: Env> {
-    shared: Arc<Shared<E>>,
-    functions: HostFns<E>,
-    worker: usize,
-    local: Local,
+    executor: Executor<E>,
     cached: CachedState<E>,
     exit: Rc<Exit>,
-    sample: RefCell<Sample>,
     /// The command, and its arguments in it.
     raw: Vec<u8>,
     spans: Vec<Span>,
@@ -110,12 +105,6 @@ impl Exit {
     /// Goes under the global lock, until [`Exit::leave_gate`].
     fn enter_gate(&self) -> bool {
         self.gate.borrow_mut().enter().map(std::mem::forget).is_some()
-    }
-    /// The same with the exclusive global lock.
-    fn close_gate(&self) -> Option<ManuallyDrop<GateClosed<'_>>> {
-        let closed = self.keyspace.gate().try_close()?;
-        self.has_closed_gate.set(true);
-        Some(ManuallyDrop::new(closed))
     }
     fn leave_gate(&self) {
         if self.has_closed_gate.take() {
@@ -163,17 +152,17 @@ impl<E: Env> Runner<E> {
             has_closed_gate: Cell::new(false),
             yielder: Cell::new(None),
         });
-        let mut local = Local::new(shared.env.rand(), worker.inbox.clone());
-        local.effects.graphs.shared = Some(shared.graphs.clone());
-        local.scripts.aside = Some(Rc::new(Aside::new(exit.clone())?));
+        let mut executor = Executor::new(
+            shared.clone(),
+            worker.functions.clone(),
+            Thread::Script(worker.index),
+            worker.index,
+        );
+        executor.local.scripts.aside = Some(Rc::new(Aside::new(exit.clone())?));
         let runner = Runner {
-            shared: shared.clone(),
-            functions: worker.functions.clone(),
-            worker: worker.index,
-            local,
+            executor,
             cached: CachedState::new(shared),
             exit,
-            sample: RefCell::default(),
             raw: Vec::new(),
             spans: Vec::new(),
             done: Done::new(0, Session::new(0)),
@@ -190,40 +179,31 @@ impl<E: Env> Runner<E> {
         of_batch: NonNull<BatchState>,
         mode: GateMode,
     ) {
-        let Runner { shared, functions, local, cached, exit, sample, raw, done, .. } = self;
+        let Runner { executor, cached, exit, raw, done, .. } = self;
+        (self.outcome, done.is_data) = (Outcome::again_later(), false);
         // SAFETY: the worker waits for this coroutine, which has not been suspended yet.
-        let batch_state = cached.adopt(unsafe { of_batch.as_ref() });
-        let closed = if mode == GateMode::Exclusive { exit.close_gate() } else { None };
-        let may_run = |batch_state: &BatchState| match mode {
-            GateMode::Shared => exit.enter_gate(),
-            GateMode::Exclusive => closed.is_some() && !batch_state.is_outdated(&shared.state),
+        let Some(state) = &cached.adopt(unsafe { of_batch.as_ref() }) else { return };
+        let (shared, closed);
+        let access = match mode {
+            GateMode::Shared if exit.enter_gate() => Access::Script,
+            GateMode::Shared => return executor.shared.queue_at_gate(&mut done.session.ticket),
+            GateMode::Exclusive => {
+                shared = executor.shared.clone();
+                closed = state.lock_exclusively(&shared, &mut done.session).map(ManuallyDrop::new);
+                exit.has_closed_gate.set(closed.is_some());
+                closed.as_deref().map_or(Access::Denied, Access::Exclusive)
+            }
         };
-        let Some(batch_state) = &batch_state.filter(may_run) else {
-            exit.leave_gate();
-            let is_refused = mode == GateMode::Exclusive && closed.is_none();
-            self.outcome = if is_refused { Outcome::NeedsGate } else { Outcome::again_later() };
-            done.is_data = false;
-            return;
-        };
-        let args: SmallVec<[&[u8]; 24]> = self.spans.iter().map(|span| span.of(raw)).collect();
-        let stats = &shared.stats[3 * shared.inboxes.len() + self.worker];
-        let looked_up = || stats.hits.get() + stats.misses.get();
-        let (looked_up_before, written_before) = (looked_up(), done.session.written);
-        let mut host = NodeHost {
-            sample: Some(&*sample),
-            is_exclusive: closed.is_some(),
-            ..NodeHost::new(functions, shared, client, batch_state)
-        };
-        let mut context = batch_state.exec_context(shared, stats, local, &mut host, closed.as_deref());
-        context.may_move = closed.is_none();
-        self.outcome = execute(&mut context, &mut done.session, &Ok(spec), &args, Some(raw), &mut done.reply);
+        let args: &SmallVec<[&[u8]; 24]> = &self.spans.iter().map(|span| span.of(raw)).collect();
+        let call = &Call { client, spec, args, raw };
+        self.outcome = executor.run(state, call, access, done);
         exit.leave_gate();
-        (done.errand, done.term) = (host.errand.take(), batch_state.term);
-        done.emptied = host.emptied.take();
-        done.is_data =
-            closed.is_some() || looked_up() != looked_up_before || done.session.written != written_before;
-        // W12. The batch looks after a script that has stayed.
-        done.is_void = exit.has_moved.take() && batch_state.has_lost_lease(shared);
+        // The batch ends a script that has stayed.
+        match exit.has_moved.take() {
+            true if self.outcome.is_to_run_again() => done.unrun = Some(raw.clone().into()),
+            true => executor.finish(state, call, &self.outcome, done),
+            false => {}
+        }
     }
 
     /// Makes room for the next script.
@@ -252,15 +232,14 @@ impl<E: Env> Worker<E> {
     ) -> Outcome {
         let Some((mut runner, stack)) = self.take_runner() else { return Outcome::Elsewhere };
         runner.raw.extend_from_slice(batch.raw(item));
-        let spans = item.args(&batch.spans).iter();
-        runner.spans.extend(spans.map(|span| Span { start: span.start - item.raw.start, ..*span }));
+        runner.spans.extend(batch.own_spans(item));
         runner.done.client = connection.id;
         std::mem::swap(session, &mut runner.done.session);
-        runner.local.staging = context.local.staging.clone();
-        runner.local.ticked = context.local.ticked;
-        runner.local.effects.guests.gives_up = context.local.effects.guests.gives_up;
+        runner.executor.local.staging = context.local.staging.clone();
+        runner.executor.local.ticked = context.local.ticked;
+        runner.executor.local.effects.guests.gives_up = context.local.effects.guests.gives_up;
         runner.exit.ticks_max.set(self.ticks_on_worker());
-        self.sample.swap(&runner.sample);
+        self.sample.swap(&runner.executor.sample);
 
         let batch_state = &BatchState { report_ticks: context.report_ticks, ..*batch_state };
         let (client, of_batch) = (connection.client.clone(), NonNull::from(batch_state).cast());
@@ -276,7 +255,7 @@ impl<E: Env> Worker<E> {
                 CoroutineResult::Yield((rest, copy)) => {
                     let Some(has_run) = self.send_rest(rest) else { continue };
                     *session = *copy;
-                    connection.is_long_command.set(true);
+                    connection.begin_long_command();
                     context.local.ticked = (context.ticks)();
                     spawn_local(self.clone().take_back_runner(ManuallyDrop::new(running), has_run));
                     return Outcome::Later;
@@ -285,10 +264,10 @@ impl<E: Env> Worker<E> {
         };
 
         std::mem::swap(session, &mut runner.done.session);
-        self.sample.swap(&runner.sample);
-        context.local.ticked = runner.local.ticked;
-        if runner.local.staging.is_used() {
-            context.local.staging = runner.local.staging.clone();
+        self.sample.swap(&runner.executor.sample);
+        context.local.ticked = runner.executor.local.ticked;
+        if runner.executor.local.staging.is_used() {
+            context.local.staging = runner.executor.local.staging.clone();
         }
         self.scripts.with_keys.update(|count| count + u64::from(runner.done.is_data));
         match runner.done.emptied.take() {
@@ -299,13 +278,15 @@ impl<E: Env> Worker<E> {
             }
             _ => out.raw(runner.done.reply.as_bytes()),
         }
+        // It is set if the script has moved, and the system has refused a thread.
+        runner.done.unrun = None;
         if let Some(errand) = runner.done.errand.take() {
             connection.errand.set(Some(Box::new(errand)));
         }
         let outcome = std::mem::replace(&mut runner.outcome, Outcome::Done);
         let guests = &mut context.local.effects.guests;
         let has_values = matches!(outcome, Outcome::Cold)
-            && !guests.want_for(&mut runner.local.effects.guests, &self.shared.engine.keyspace);
+            && !guests.want_for(&mut runner.executor.local.effects.guests, &self.shared.engine.keyspace);
         runner.clear();
         self.scripts.place.set(Place::Here(runner, running.into_stack()));
         if !has_values {
@@ -372,23 +353,15 @@ impl<E: Env> Worker<E> {
             let connection = self.connection(done.client);
             done.session.written = connection.map_or(0, |connection| connection.session.borrow().written);
         }
-        match std::mem::replace(&mut runner.outcome, Outcome::Done) {
-            Outcome::Close => done.is_last = true,
-            outcome if outcome.is_to_run_again() => done.unrun = Some(runner.raw.clone().into()),
-            _ => {}
-        }
-        let (bytes, mut sample) = ((runner.raw.len(), done.reply.total_len()), runner.sample.take());
-        if sample.is_on() {
-            self.shared.observe.samples.add(&mut sample, bytes, self.shared.env.now().mono);
-        }
-        self.stats().net_out.add(bytes.1 as u64);
-        self.stats().writes.add(u64::from(bytes.1 > 0));
+        runner.executor.sample.take();
         runner.clear();
         self.scripts.place.set(Place::Here(runner, running.into_stack()));
         let (saved, is_saved) = oneshot::channel();
         self.shared.persist.after_saving(done.emptied.take(), move || _ = saved.send(()));
         if is_saved.await.is_ok() {
-            self.answer_long_command(done);
+            // The messages that the script has caused for its client leave with the reply.
+            self.process_inbox();
+            self.complete(done);
         }
     }
 }

@@ -4,6 +4,7 @@ use super::Worker;
 use super::connection::{Connection, Phase};
 use crate::env::Env;
 use crate::observe;
+use crate::shared::held_replies::Ending;
 use engine::Error;
 use engine::keys::waiters::SlotWaiters;
 use proto::Slot;
@@ -26,7 +27,7 @@ impl<E: Env> Worker<E> {
     }
 
     /// A waiting connection's reply has come.
-    pub(super) fn answer(&self, connection: &Rc<Connection<E>>, bytes: &[u8], written: u64) {
+    pub(super) fn answer(&self, connection: &Rc<Connection<E>>, bytes: Vec<u8>, written: u64) {
         let (phase, waiter) = (connection.phase(), connection.waiter());
         if let Some(waiter) = &waiter {
             self.shared.counters.blocked.fetch_sub(1, Ordering::Relaxed);
@@ -36,8 +37,7 @@ impl<E: Env> Worker<E> {
         }
         *connection.deadline.borrow_mut() = None;
         let state = &self.shared.state;
-        let until = if state.is_gated.load(Ordering::Acquire) { written } else { 0 };
-        let released = self.released();
+        let ending = Ending { term: self.released().term, written, ..Ending::default() };
         let is_in_sync = self.shared.settings().durability != crate::config::Durability::Async;
         let is_unconfirmed =
             state.is_replica.load(Ordering::Acquire) || state.is_short_of_copies.load(Ordering::Relaxed);
@@ -52,11 +52,7 @@ impl<E: Env> Worker<E> {
             self.postpone(connection, false);
             connection.set_phase(Phase::Ready);
         }
-        self.describe(connection, 0, self.shared.env.now());
-        self.stats().net_out.add(bytes.len() as u64);
-        connection.send(bytes, until, released);
-        self.hold(connection, until, released, false);
-        self.go_on(connection);
+        self.reply_late(connection, &mut Reply::encoded(bytes), ending);
     }
 
     /// A connection that waited has its reply: it reads on, or goes on with what came meanwhile.
@@ -90,12 +86,8 @@ impl<E: Env> Worker<E> {
     fn run_first(&self, connection: &Rc<Connection<E>>, args: &[Vec<u8>]) {
         let mut again = Vec::new();
         proto::resp::encode_command(args, &mut again);
-        again.extend_from_slice(&connection.input.borrow());
-        *connection.input.borrow_mut() = again;
         *connection.deadline.borrow_mut() = None;
-        connection.set_phase(Phase::Ready);
-        connection.has_deferred.set(true);
-        connection.wake();
+        self.run_next(connection, again);
     }
 
     /// A waiting connection's time is up.
@@ -166,10 +158,7 @@ impl<E: Env> Worker<E> {
 
     pub(super) fn finish_wait(&self, connection: &Rc<Connection<E>>, reply: &[u8]) {
         connection.set_phase(Phase::Ready);
-        self.describe(connection, 0, self.shared.env.now());
-        self.stats().net_out.add(reply.len() as u64);
-        connection.send(reply, 0, self.released());
-        self.go_on(connection);
+        self.reply_late(connection, &mut Reply::encoded(reply.to_vec()), Ending::default());
     }
 
     /// Takes a waiter out of the queues beside its slots: later from one that is held, maybe by a script without end.

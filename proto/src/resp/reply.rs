@@ -46,6 +46,18 @@ impl Reply {
     pub fn total_len(&self) -> usize {
         self.buf.len() + self.references.iter().map(|(_, string)| string.len()).sum::<usize>()
     }
+    /// A reply of bytes that are encoded already.
+    #[doc(hidden)]
+    pub fn encoded(buf: Vec<u8>) -> Reply {
+        Reply { buf, ..Reply::default() }
+    }
+    /// As [`Reply::total_len`], of what was written from a length on.
+    #[doc(hidden)]
+    #[inline]
+    pub fn total_len_since(&self, len: usize) -> usize {
+        let later = self.references.iter().rev().take_while(|(place, _)| *place > len);
+        self.buf.len() - len + later.map(|(_, string)| string.len()).sum::<usize>()
+    }
     /// Whether long strings are referred to.
     pub fn takes_references(&self) -> bool {
         self.takes_references

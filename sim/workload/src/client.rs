@@ -333,7 +333,7 @@ fn is_sketch_too_large(error: &str) -> bool {
     error.contains("Insufficient memory to create") || error.contains("T-Digest: allocation failed")
 }
 
-/// Whether the node has ended a script that held up a slot move or a failover. `docs/errors.md` allows that after 200 ms, which a
+/// Whether the node has ended a script that held up a change of role. `docs/errors.md` allows that after 200 ms, which a
 /// script can take on a busy machine.
 fn is_ended_as_slow(reply: &Value, took_ms: i64) -> bool {
     took_ms >= 200 && error_of(reply).is_some_and(|error| error.starts_with("ERR Script ended by the node"))

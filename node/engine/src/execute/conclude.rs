@@ -1,7 +1,7 @@
 //! The end of a write, whoever has made it: a command, expiry or eviction. A merge from another region is a command.
 //!
 //! In this order: the ledgers of regions get their stamps, the outboxes of change feeds their entries, the unit goes into the feed,
-//! clients that wait for the keys are served, indexes and clients that cache are told, the locks are released, and notifications go out.
+//! clients that wait for the keys are served, indexes, clients that cache and subscribers are told, and the locks are released.
 
 use super::exec_context::ExecContext;
 use super::propagate::{self, Cause};
@@ -120,7 +120,14 @@ fn append_and_serve<'g>(
     });
     author.append(context, keys, &[]);
     context.local.rng = rng;
-    served.into_iter().for_each(|(written, served)| served.deliver(written));
+    // A reader may cache its reply, and is not remembered again. So its invalidation has to follow.
+    for (written, reader) in served.extract_if(.., |(_, served)| served.has_only_read()) {
+        reader.deliver(written);
+    }
+    keys.tell_listeners(context.host);
+    for (written, served) in served {
+        served.deliver(written);
+    }
 }
 
 impl Author<'_> {

@@ -5,9 +5,10 @@ use super::command_context::Waiting;
 use super::locks::{Locks, Place, Places};
 use super::outcome::{Again, Unfinished};
 use super::session::{Multi, Step};
+use super::waiting::Wanted;
 use super::{
-    Outcome, abort, conclude, decision, held, hop, keys, lend, paused, push, refuse_abroad, remember,
-    run_engine, run_host, run_one, transaction,
+    Outcome, abort, conclude, decision, hop, keys, lend, paused, push, refuse_abroad, remember, run_engine,
+    run_nested_host, run_one, transaction,
 };
 use crate::acl::Context;
 use crate::error::KEYS_IN_USE;
@@ -33,9 +34,13 @@ pub(super) fn watch(
     let mut places = Places::of(&context.engine.keyspace, spec, args, &[]);
     let slots = places.number();
     admission::route(context, session, &slots, 0)?;
+    let wanted = Wanted::by_command(context, &slots);
     let locks = match Locks::take_for_keys(context, &slots, 0, || places.hashes()) {
         Ok(locks) => locks,
-        Err(slot) => return held(context, slot),
+        Err(slot) if wanted.is_beside_reservation(context, slot, places.hashes()) => {
+            return Ok(Outcome::Busy(slot));
+        }
+        Err(slot) => return wanted.wait_for(context, session, Some(slot)),
     };
     let mut keys = keys(context, session, locks);
     keys.take_places(places);
@@ -83,20 +88,24 @@ pub(super) fn exec(
     if flags & flag::SCRIPT != 0 && !is_held && script::run::may_meet_paused(context, session, &slots) {
         return Ok(Outcome::again_later());
     }
-    let locks = match transaction::locks_of(session, context, &slots) {
+    let locked = transaction::with_watched(session, &slots);
+    let wanted = Wanted::by_command(context, &locked);
+    if let Some(outcome) = wanted.await_turn(context, session).map_err(|error| abort(&error))? {
+        return Ok(outcome);
+    }
+    let engine = context.engine;
+    let hashes = || transaction::key_hashes(session, engine);
+    let locks = match Locks::take_for_keys(context, &locked, flags, hashes) {
         Ok(locks) => locks,
-        // The other shards run their parts whatever holds this one up.
-        Err(slot) if is_held => return Ok(Outcome::Busy(slot)),
-        Err(slot) => return held(context, slot).map_err(|error| abort(&error)),
+        Err(slot) if wanted.is_beside_reservation(context, slot, hashes()) => return Ok(Outcome::Busy(slot)),
+        Err(slot) => return wanted.wait_for(context, session, Some(slot)).map_err(|error| abort(&error)),
     };
+    wanted.note_held(context, session);
     admission::check_import(session)?;
     let mut keys = keys(context, session, locks);
     keys.now_ms = now_ms;
-    let waits = match (is_held, &session.watches) {
-        (true, _) => hop::paused_for_holder(&mut keys, &slots),
-        (false, None) => paused(&mut keys, session, &slots),
-        (false, Some(_)) => paused(&mut keys, session, &transaction::with_watched(session, &slots)),
-    };
+    let waits =
+        if is_held { hop::paused_for_holder(&mut keys, &slots) } else { paused(&mut keys, session, &locked) };
     if let Some(slot) = waits {
         keys.give_back(context);
         return Ok(Outcome::Busy(slot));
@@ -235,13 +244,12 @@ fn run_queue<'g>(
                     remember(context, session, keys, spec, &args);
                 }
             }
-            Handler::Host => match run_host(context, session, spec, &args, out) {
-                (Outcome::Done, true) => push(keys, &args, None),
-                (Outcome::Done | Outcome::Close, _) => {}
-                (Outcome::Later | Outcome::Blocked(_), _) => {
+            Handler::Host => match run_nested_host(context, session, keys, spec, &args, out) {
+                Outcome::Done | Outcome::Close => {}
+                Outcome::Later | Outcome::Blocked(_) => {
                     out.error("ERR Command not allowed inside a transaction")
                 }
-                (Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold, _) => {
+                Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Elsewhere | Outcome::Cold => {
                     out.error(KEYS_IN_USE)
                 }
             },

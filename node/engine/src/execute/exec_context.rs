@@ -144,6 +144,46 @@ pub struct ChangedKey {
     pub is_own: bool,
 }
 
+/// A message of a write.
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Published {
+    pub by: PublishedBy,
+    pub channel: Vec<u8>,
+    pub text: Vec<u8>,
+}
+
+/// Where a message comes from, which decides who gets it.
+#[doc(hidden)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum PublishedBy {
+    KeyspaceEvent,
+    Publish,
+    Spublish,
+    /// A link passes on what was published there.
+    OtherRegion,
+}
+
+impl Published {
+    pub(crate) fn new(by: PublishedBy, channel: &[u8], text: &[u8]) -> Published {
+        Published { by, channel: channel.to_vec(), text: text.to_vec() }
+    }
+}
+
+impl PublishedBy {
+    /// `spec` is PUBLISH or SPUBLISH.
+    pub fn command(spec: &Spec, session: &Session) -> PublishedBy {
+        if !spec.command.keys.is_empty() {
+            PublishedBy::Spublish
+        } else if session.is_region_link && !session.is_from_region {
+            PublishedBy::OtherRegion
+        } else {
+            PublishedBy::Publish
+        }
+    }
+}
+
 /// A command that ran.
 #[derive(Clone, Copy)]
 pub struct Ran<'a> {
@@ -181,6 +221,14 @@ pub trait Host {
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>);
     /// A keyspace notification that a client may have subscribed to.
     fn publish(&mut self, channel: &[u8], message: &[u8]);
+    /// Whether it takes the messages of a write by [`Host::publish_together`].
+    #[doc(hidden)]
+    fn publishes_together(&self) -> bool {
+        false
+    }
+    /// Sends the messages of a write, with no other between them. Its slots are locked.
+    #[doc(hidden)]
+    fn publish_together(&mut self, _messages: &[Published]) {}
     /// The offset up to which writes have run.
     #[doc(hidden)]
     fn stream_end(&self) -> u64 {

@@ -31,7 +31,9 @@ impl<'g> FastPath<'g> {
         let left_out = context.watched | flag::EXCLUSIVE | flag::LONG;
         let is_special =
             left_out & flag::ANY != 0 || context.exclusive.is_some() || session.importing.is_some();
-        if is_special || !session.is_plain() {
+        let is_queued =
+            session.ticket.is_used() || context.engine.keyspace.lock_queue().has_waiters_before(false);
+        if is_special || is_queued || !session.is_plain() {
             return None;
         }
         out.set_resp3(session.is_resp3);

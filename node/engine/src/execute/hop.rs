@@ -8,6 +8,7 @@ use super::away::Plan;
 use super::command_context::{Cx, Waiting};
 use super::locks::{Locks, ascending};
 use super::session::Face;
+use super::waiting::Wanted;
 use super::{Outcome, conclude, decision, exec, keys, lend, paused, run_one, run_resolved, transaction};
 use crate::keys::waiters::Nothing;
 use crate::keys::{Keys, SLOT_AWAITS_HOLD, SLOT_HELD};
@@ -245,7 +246,7 @@ fn hold(
         ascending::<[Slot; 4]>(all.iter().flat_map(|range| range.iter()).chain(named)).into_vec();
     let locks = match Locks::take(&context.engine.keyspace, &held) {
         Ok(locks) => locks,
-        Err(slot) => return super::held(context, slot),
+        Err(slot) => return Wanted::by_command(context, &held).wait_for(context, session, Some(slot)),
     };
     let mut keys = keys(context, session, locks);
     let result = match paused(&mut keys, session, &held) {

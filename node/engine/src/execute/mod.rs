@@ -25,22 +25,24 @@ pub mod session;
 pub mod sharing;
 mod split;
 pub mod transaction;
+pub(crate) mod waiting;
 
 use crate::keys::{Keys, SLOT_HELD, blocking};
 use crate::regions::home::refuse_abroad;
 use crate::spec::table::Spec;
-use crate::spec::{FlowCommand, Handler, flag};
+use crate::spec::{FlowCommand, Group, Handler, flag};
 use crate::{Args, Error, script};
 use admission::Route;
 use command_context::{Cx, EngineCx, Replay, Waiting};
 pub(crate) use conclude::{conclude, settle};
-use exec_context::{ExecContext, HostOutcome, Ran};
+use exec_context::{ExecContext, HostOutcome, Published, PublishedBy, Ran};
 use locks::{Locks, Place, Places};
 pub use outcome::Outcome;
 use outcome::{Again, Unfinished};
 use proto::Slot;
 use proto::resp::Reply;
 use session::{Face, ReplyMode, Session};
+use waiting::Wanted;
 
 const OUT_OF_SEQUENCE: Error = Error::text("TRYAGAIN An earlier step of this connection was refused");
 
@@ -88,7 +90,9 @@ pub fn execute(
             if flags & flag::ENDS_IF_REFUSED != 0 { Outcome::Close } else { outcome }
         }
     };
-    if !outcome.is_to_run_again() {
+    if outcome.is_to_run_again() {
+        waiting::end_attempt(session, &outcome);
+    } else {
         if session.importing.is_some() {
             session.import_checksum.add(args);
         }
@@ -130,6 +134,7 @@ pub fn refuse_busy(
 
 /// One-shot states end with the command.
 fn finish(session: &mut Session, out: &mut Reply, start: usize, flags: u64) {
+    session.leave_lock_queue();
     if flags & flag::ASKING == 0 && !session.in_multi() {
         session.is_asking = false;
     }
@@ -186,6 +191,10 @@ fn run_resolved(
     raw: Option<&[u8]>,
     out: &mut Reply,
 ) -> Result<Outcome, Error> {
+    if spec.command.group == Group::Search && context.engine.search.is_changing() && !session.is_primary_link
+    {
+        return context.busy_script().map_or(Ok(Outcome::again_later()), Err);
+    }
     // Nearly all commands of all connections: no gate has anything to say about them.
     if session.is_plain()
         && (spec.command.flags | flag::ANY) & (context.watched | flag::EXCLUSIVE | flag::SCATTERED) == 0
@@ -231,9 +240,14 @@ fn run_resolved(
                 script::run::flags_of(context.engine, command, args, spec.command.flags)
             }
             _ if spec.has(flag::DETACHES) && spec.is_write() => spec.command.flags | flag::DENYOOM,
+            // The first client begins to track under the exclusive global lock.
+            Handler::Host if spec.full_name == "client|tracking" => spec.command.flags | flag::EXCLUSIVE,
             _ => spec.command.flags,
         };
-        session.multi.as_mut().expect("in a transaction").push_as(spec, args, flags);
+        let changes_messages = session.is_subscribed() && spec.full_name == "hello";
+        let multi = session.multi.as_mut().expect("in a transaction");
+        multi.push_as(spec, args, flags);
+        multi.subscribes |= changes_messages;
         out.raw(b"+QUEUED\r\n");
         return Ok(Outcome::Done);
     }
@@ -362,7 +376,7 @@ fn aborted(context: &ExecContext, session: &mut Session, spec: &Spec, error: Err
         // A router has sent the whole transaction already. Its commands must not run one by one.
         session.multi.get_or_insert_default().is_aborted = true;
     }
-    if !matches!(spec.command.run, Handler::Flow(FlowCommand::Exec)) || !session.in_multi() {
+    if !matches!(spec.command.run, Handler::Flow(FlowCommand::Exec)) {
         return error;
     }
     if hop::is_for_router(context, session, spec, &error) || hop::is_marked(session, &error) {
@@ -424,6 +438,38 @@ pub(crate) fn run_host(
     }
 }
 
+/// As [`run_host`], in a script or transaction. A published message waits for the end of that.
+pub(crate) fn run_nested_host(
+    context: &mut ExecContext,
+    session: &mut Session,
+    keys: &mut Keys<'_>,
+    spec: &'static Spec,
+    args: Args,
+    out: &mut Reply,
+) -> Outcome {
+    let (start, is_pubsub) = (out.len(), spec.has(flag::PUBSUB));
+    let is_together = is_pubsub && context.host.publishes_together();
+    if is_pubsub && (spec.has(flag::SUBSCRIBED) || !is_together) {
+        // Earlier messages go first, and by the earlier subscriptions. A transaction has all its locks already.
+        keys.publish_messages(context.host);
+    }
+    session.is_message_held = is_together && spec.has(flag::MAY_REPLICATE);
+    let (outcome, is_replayed) = run_host(context, session, spec, args, out);
+    if std::mem::take(&mut session.is_message_held) && !out.since(start).starts_with(b"-") {
+        keys.hold_message(
+            Published::new(PublishedBy::command(spec, session), args[1], args[2]),
+            context.host,
+        );
+    }
+    if is_replayed {
+        push(keys, args, None);
+    }
+    if session.tracking().is_some() {
+        keys.begin_tracking();
+    }
+    outcome
+}
+
 /// Replays a command that has no keys, as it came. `dirty`: changes that it counts as.
 fn replay(context: &mut ExecContext, session: &mut Session, args: Args, raw: Option<&[u8]>, dirty: u64) {
     let locks = Locks::take_for(context, &[]).expect("no lock is asked for");
@@ -462,18 +508,6 @@ pub(crate) fn run_engine(
         context.host.log_command(spec, args);
     }
     has_changed
-}
-
-/// A slot that another holds: the client waits, or is told that a script is in the way.
-pub(crate) fn held(context: &ExecContext, slot: Slot) -> Result<Outcome, Error> {
-    match context.engine.scripts.control.busy_with(
-        slot,
-        context.now.mono,
-        context.settings.busy_reply_threshold_ms,
-    ) {
-        Some(error) => Err(error),
-        None => Ok(Outcome::Busy(slot)),
-    }
 }
 
 fn run_keys(
@@ -516,11 +550,23 @@ fn run_placed(
         Some(_) => admission::route(context, session, slots, spec.command.flags)?,
         None => Route::Here,
     };
+    let wanted = Wanted::by_command(context, slots);
+    if let Some(outcome) = wanted.await_turn(context, session)? {
+        return Ok(outcome);
+    }
     let locks = match Locks::take_for_keys(context, slots, spec.command.flags, || places.hashes()) {
         Ok(locks) => locks,
-        Err(slot) if session.is_primary_link => return Ok(Outcome::Busy(slot)),
-        Err(slot) => return held(context, slot),
+        Err(slot) if wanted.is_beside_reservation(context, slot, places.hashes()) => {
+            return Ok(Outcome::Busy(slot));
+        }
+        Err(slot) => return wanted.wait_for(context, session, Some(slot)),
     };
+    if slots.is_empty() && context.exclusive.is_none() {
+        // Such as KEYS and a search: they let others have the global lock as they go.
+        session.leave_lock_queue();
+    } else {
+        wanted.note_held(context, session);
+    }
     admission::check_import(session)?;
     let mut keys = keys(context, session, locks);
     keys.take_places(places);

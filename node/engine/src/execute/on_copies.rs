@@ -64,6 +64,8 @@ pub struct Changes {
     pub events: Vec<(Slot, Vec<u8>, Vec<u8>)>,
     /// The commands that have run, each with its database and without long values, for the owners to judge.
     pub calls: BTreeSet<(u16, Vec<u8>)>,
+    /// The id and the ticks of each command that the client itself has sent.
+    pub times: Vec<(usize, u64)>,
 }
 
 #[doc(hidden)]
@@ -390,6 +392,9 @@ impl Host for Confined<'_> {
         /// No rule of a user is about a longer argument, unless that is a key or a channel.
         const JUDGED_BYTES_MAX: usize = 64;
         let Ran { spec, args, db, .. } = *ran;
+        if !ran.is_script {
+            self.changes.times.push((spec.id, ran.ticks));
+        }
         let places = spec.key_positions(args).unwrap_or_default();
         let has_pattern = spec.has(flag::ANY_KEY) && script::reach::has_pattern(args);
         if spec.has(flag::WHOLE_DB | flag::EXCLUSIVE | flag::SCATTERED) || has_pattern {

@@ -48,7 +48,7 @@ impl Outcome {
 pub(crate) enum Again {
     /// Another client holds this slot.
     Held(Slot),
-    /// This slot pauses for a move.
+    /// This slot pauses for a move, or an earlier waiter gets it first.
     Paused(Slot),
     /// It needs the exclusive global lock.
     NeedsGate,

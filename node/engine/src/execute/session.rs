@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use storage::lock_queue::Ticket;
 
 use crate::Error;
 use crate::acl::{Denied, User, selected_by};
@@ -83,6 +84,14 @@ pub struct Session {
     pub watches: Option<Box<Watches>>,
     /// End of the last unit that this connection put into the feed: what WAIT and the reply gate wait for.
     pub written: u64,
+    /// The place of its command in the queue for locks.
+    #[doc(hidden)]
+    pub ticket: Ticket,
+    /// A lock has spoiled the attempt that is about to end.
+    pub(crate) waits_for_lock: bool,
+    /// The PUBLISH that runs only counts its receivers. Its message follows by [`crate::Host::publish_together`].
+    #[doc(hidden)]
+    pub is_message_held: bool,
 }
 
 /// What the client of a connection sees of a cluster.
@@ -162,6 +171,9 @@ impl Session {
             multi: None,
             watches: None,
             written: 0,
+            ticket: Ticket::default(),
+            waits_for_lock: false,
+            is_message_held: false,
         }
     }
 
@@ -287,10 +299,27 @@ impl Session {
             && (self.subscriptions == [0; 3] || self.is_resp3)
     }
 
-    /// Moves transaction and watched keys to another copy of this session.
+    /// Moves transaction, watched keys and the place in the queue for locks to another copy of this session.
     pub fn hand_over(&mut self, to: &mut Session) {
         to.multi = self.multi.take();
         to.watches = self.watches.take();
+        to.ticket = std::mem::take(&mut self.ticket);
+    }
+
+    /// Its command has ended, or will not run again soon.
+    #[doc(hidden)]
+    #[inline]
+    pub fn leave_lock_queue(&mut self) {
+        if self.ticket.is_used() {
+            (self.ticket, self.waits_for_lock) = Default::default();
+        }
+    }
+
+    /// Whether its client has asked for pushed messages.
+    #[doc(hidden)]
+    #[inline]
+    pub fn takes_pushes(&self) -> bool {
+        self.subscriptions != [0; 3] || self.tracking.is_some() || self.is_monitor
     }
 
     /// A copy for a command that runs elsewhere, without transaction and watched keys, which [`Session::hand_over`] moves.
@@ -336,6 +365,9 @@ impl Session {
             multi: None,
             watches: None,
             written: self.written,
+            ticket: Ticket::default(),
+            waits_for_lock: false,
+            is_message_held: false,
         }
     }
 
@@ -371,7 +403,7 @@ impl Session {
     /// anything; meanwhile the client had no other run any.
     pub fn take_back(&mut self, lent: Session) {
         let (multi, watches) = (self.multi.take(), self.watches.take());
-        *self = Session { multi, watches, ..lent };
+        *self = Session { multi, watches, ticket: std::mem::take(&mut self.ticket), ..lent };
     }
 
     /// It is a client of this node's router, and no router itself.
@@ -449,7 +481,7 @@ pub struct Multi {
     /// The slots of all keys, in any order and maybe several times.
     slots: SmallVec<[Slot; 8]>,
     /// A command changes what the connection is subscribed to.
-    subscribes: bool,
+    pub(super) subscribes: bool,
     /// By the last SELECT. Users' rights hold for that database from there on.
     selected: Option<u16>,
 }

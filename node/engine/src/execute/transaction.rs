@@ -166,15 +166,10 @@ pub fn locks<'g>(session: &Session, context: &ExecContext<'g>) -> Result<Locks<'
     Locks::take_for(context, &with_watched(session, &slots))
 }
 
-/// As [`locks`], by the rules of [`Locks::take_for_keys`]. `slots`: of its commands.
-pub(super) fn locks_of<'g>(
-    session: &Session,
-    context: &mut ExecContext<'g>,
-    slots: &[Slot],
-) -> Result<Locks<'g>, Slot> {
-    let (multi, keyspace) = (session.multi.as_ref().expect("in a transaction"), &context.engine.keyspace);
-    let hashes = || multi.keys().chain(watched_keys(session)).map(|key| keyspace.hash(key));
-    Locks::take_for_keys(context, &with_watched(session, slots), multi.flags(), hashes)
+/// The hashes of the keys that a transaction names or watches.
+pub(super) fn key_hashes(session: &Session, engine: &Engine) -> impl Iterator<Item = u64> {
+    let multi = session.multi.as_ref().expect("in a transaction");
+    multi.keys().chain(watched_keys(session)).map(|key| engine.keyspace.hash(key))
 }
 
 const FLOW: u64 =

@@ -2,7 +2,7 @@
 
 use super::events::Event;
 use super::guests::Guests;
-use crate::execute::exec_context::{ChangedKey, Host};
+use crate::execute::exec_context::{ChangedKey, Host, Published};
 use std::any::Any;
 
 /// What a command has caused so far.
@@ -11,6 +11,8 @@ pub struct Effects {
     /// Number of changes; Redis's `dirty`.
     pub dirty: u64,
     pub(super) events: Vec<Event>,
+    /// `has_rest` is set with them.
+    pub(super) messages: HeldMessages,
     /// Keys that clients wait for and that changed.
     pub ready: Vec<(u16, Vec<u8>)>,
     /// Keys that changed, where clients want to be told so.
@@ -42,19 +44,26 @@ pub struct Effects {
     pub garbage: Vec<Box<dyn Any + Send>>,
 }
 
+/// What PUBLISH and SPUBLISH have left in a script or transaction.
+#[derive(Default)]
+pub(super) struct HeldMessages {
+    /// Each with the number of keyspace events before it.
+    pub list: Vec<(usize, Published)>,
+    pub bytes: usize,
+}
+
 impl Effects {
     #[inline]
     pub(super) fn has_more(&self) -> bool {
         !self.garbage.is_empty() || !self.events.is_empty() || !self.ready.is_empty() || self.has_rest
     }
 
-    pub(super) fn carry_out(&mut self, notified: u32, host: &mut dyn Host) {
+    pub(super) fn carry_out(&mut self, host: &mut dyn Host) {
         self.ready.clear();
         let garbage = std::mem::take(&mut self.garbage);
         if !garbage.is_empty() {
             host.dispose(garbage);
         }
         self.flushes.drain(..).for_each(|db| host.log_flush(db));
-        self.events.drain(..).for_each(|e| e.publish(notified, host));
     }
 }

@@ -1,7 +1,6 @@
 //! Keyspace notifications, also those that name the fields of a hash: the classes `S`, `T`, `I` and `V` of Redis 8.8.
 
 use super::Keys;
-use crate::execute::exec_context::Host;
 use crate::settings::notify;
 
 /// A change that notifications tell of.
@@ -14,12 +13,9 @@ pub(super) struct Event {
 }
 
 impl Event {
-    pub(super) fn publish(&self, set: u32, host: &mut dyn Host) {
-        host.will_publish_about(&self.key);
-        publish_event(set, self.name, self.db, &self.key, &mut |channel, message| {
-            host.publish(channel, message)
-        });
-        self.publish_fields(set, host);
+    pub(super) fn publish(&self, set: u32, send: &mut dyn FnMut(&[u8], &[u8])) {
+        publish_event(set, self.name, self.db, &self.key, send);
+        self.publish_fields(set, send);
     }
 }
 
@@ -111,7 +107,7 @@ impl Keys<'_> {
 }
 
 impl Event {
-    fn publish_fields(&self, set: u32, host: &mut dyn Host) {
+    fn publish_fields(&self, set: u32, send: &mut dyn FnMut(&[u8], &[u8])) {
         if self.fields.is_empty() {
             return;
         }
@@ -119,7 +115,7 @@ impl Event {
         let fields = self.fields.iter().map(|field| with_length(field)).collect::<Vec<_>>().join(&b',');
         let mut publish = |kind: &str, channel: &[&[u8]], message: &[&[u8]]| {
             let prefix = format!("__subkey{kind}@{}__:", self.db).into_bytes();
-            host.publish(&[prefix, channel.concat()].concat(), &message.concat());
+            send(&[prefix, channel.concat()].concat(), &message.concat());
         };
         if set & notify::SUBKEYSPACE != 0 {
             publish("space", &[key], &[name, b"|", &fields]);

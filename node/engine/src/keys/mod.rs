@@ -18,6 +18,7 @@ mod index_filling;
 pub mod indexing;
 pub(crate) mod limits;
 pub mod lru;
+mod messages;
 pub(crate) mod notes;
 mod page_cache;
 pub mod partners;
@@ -343,16 +344,31 @@ impl<'g> Keys<'g> {
     /// As [`Keys::release`], where nobody wants to know which keys change.
     #[inline(always)]
     pub(crate) fn release_unnoted(&mut self, context: &mut ExecContext<'g>) {
-        self.locks.release();
-        self.unit.clear();
-        self.effects.dirty = 0;
         if self.effects.has_more() {
             self.carry_out(context);
+        } else {
+            self.locks.release();
         }
+        self.unit.clear();
+        self.effects.dirty = 0;
+    }
+    /// Does early what [`Keys::release`] does before it unlocks.
+    pub(crate) fn tell_listeners(&mut self, host: &mut dyn Host) {
+        if self.is_noted {
+            self.index_changes();
+            self.tell_changes(host);
+        }
+        self.publish_messages(host);
+    }
+    /// A transaction may have made its client the first that tracks keys.
+    pub(crate) fn begin_tracking(&mut self) {
+        (self.is_tracked, self.is_noted) = (true, true);
     }
     #[cold]
     fn carry_out(&mut self, context: &mut ExecContext<'g>) {
-        self.effects.carry_out(self.settings.notify_keyspace_events, context.host);
+        self.publish_messages(context.host);
+        self.locks.release();
+        self.effects.carry_out(context.host);
         if std::mem::take(&mut self.effects.has_rest) {
             let may_return = !self.is_no_touch && !evict::is_over(context);
             self.effects.guests.leave(&self.engine.keyspace, self.settings, self.now_ms, may_return);

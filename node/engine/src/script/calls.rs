@@ -16,6 +16,7 @@ use crate::execute::command_context::Waiting;
 use crate::execute::locks::Places;
 use crate::execute::outcome::{Again, Unfinished};
 use crate::execute::session::Face;
+use crate::execute::waiting::Wanted;
 use crate::execute::{self, Outcome, away};
 use crate::keys::{Keys, SizeLimit};
 use crate::spec::table::Spec;
@@ -29,6 +30,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::TokenHeld;
+use storage::lock_queue::{LockSet, Ticket};
 
 /// Looks for the slot's holder to go, before the script is given up or moves. A slot is held for microseconds.
 const LOCK_SPINS_MAX: usize = 2000;
@@ -109,6 +111,7 @@ impl Commands for Run<'_, '_> {
     fn leave_worker(&mut self) -> Session {
         // The stage is the worker's. What it has of this script's slots must stand before the script's writes.
         std::mem::take(&mut self.context.local.staging).commit(self.context.engine);
+        Wanted::by_script(&self.slots, self.terms.wants_token).note_held(self.context, self.client);
         self.client.lend()
     }
     fn move_aside(&mut self) {
@@ -215,6 +218,8 @@ impl Run<'_, '_> {
             return Err(refusal);
         }
         self.keys.note_rights(&self.session, spec, args);
+        // The time since the last command is the script's alone.
+        self.context.local.lap(self.context.ticks);
         match spec.command.run {
             Handler::Keys(_) => {
                 match execute::run_one(self.context, spec, args, None, out, self.keys, Waiting::InScript) {
@@ -238,11 +243,11 @@ impl Run<'_, '_> {
                             // It may lock the slot that was used last.
                             self.keys.locks.release();
                         }
-                        let result = execute::run_host(self.context, &mut self.session, spec, args, out);
-                        if let (Outcome::Done, true) = result {
-                            self.keys.unit.push(self.keys.db, args);
-                        }
-                        matches!(result, (Outcome::Done, _))
+                        let (context, session) = (&mut *self.context, &mut self.session);
+                        matches!(
+                            execute::run_nested_host(context, session, self.keys, spec, args, out),
+                            Outcome::Done
+                        )
                     }
                     _ => {
                         execute::run_engine(self.context, spec, args, self.session.db, out);
@@ -390,7 +395,14 @@ impl Run<'_, '_> {
         for slot in slots {
             let Err(place) = self.slots.binary_search(slot) else { continue };
             if !is_exclusive && !self.keys.locks.holds(*slot) {
+                let wanted = Wanted::by_script(std::slice::from_ref(slot), false);
+                if self.may_begin_again() && wanted.yields(self.context, self.client) {
+                    return self.give_up(Again::Paused(*slot));
+                }
                 self.lock_slot(*slot)?;
+                if !self.is_on_worker {
+                    wanted.note_held(self.context, self.client);
+                }
             }
             if execute::paused(self.keys, &self.session, &[*slot]).is_some() {
                 // For who cannot begin again it is the script's first slot, and about to be another node's.
@@ -421,6 +433,7 @@ impl Run<'_, '_> {
                 Err(Refusal::NotOnWorker)
             };
         };
+        let mut ticket = Ticket::default();
         while !self.keys.locks.extend_soon(slot, token) {
             if self.running.is_killed() || self.running.is_stopped() {
                 return Err(Refusal::End(End::Killed));
@@ -428,6 +441,9 @@ impl Run<'_, '_> {
             if self.may_begin_again() {
                 return self.give_up(Again::Held(slot));
             }
+            // Later scripts leave the slot to it. It does not sleep, since earlier waiters may need its other slots.
+            let wanted = LockSet::new(&[slot], false);
+            self.context.engine.keyspace.lock_queue().miss(&mut ticket, &wanted, &wanted, true);
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const READING: u8 = 0;
 const WRITTEN: u8 = 1;
 const KILLED: u8 = 2;
+/// As `KILLED`, by the node.
+const STOPPED: u8 = 3;
 
 /// A script that runs.
 #[derive(Debug)]
@@ -82,11 +84,14 @@ impl Running {
     }
     /// The node ends it, whatever it has done.
     pub fn is_stopped(&self) -> bool {
-        self.is_stopped.load(Ordering::Relaxed)
+        self.is_stopped.load(Ordering::Relaxed) || self.phase.load(Ordering::Acquire) == STOPPED
     }
     /// Ends it, whatever it has done.
     pub fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
+    }
+    fn may_hold(&self, slot: Slot) -> bool {
+        self.may_hold_more.load(Ordering::Relaxed) || self.slots.contains(&slot)
     }
     fn ms(&self, now: Mono) -> u64 {
         now.as_ms().saturating_sub(self.started.as_ms())
@@ -213,6 +218,22 @@ impl Control {
         }
     }
 
+    /// As [`Control::stop`], for those that may hold a slot.
+    #[doc(hidden)]
+    pub fn stop_holders_of(&self, slot: Slot, now: Mono, ms: u64) {
+        for running in self.list().iter().filter(|r| !r.is_replayed && r.ms(now) >= ms && r.may_hold(slot)) {
+            running.stop();
+        }
+    }
+
+    /// As [`Control::stop`], for those that have written nothing.
+    #[doc(hidden)]
+    pub fn stop_readers(&self, now: Mono, ms: u64) {
+        for running in self.list().iter().filter(|r| !r.is_replayed && r.ms(now) >= ms) {
+            _ = running.phase.compare_exchange(READING, STOPPED, Ordering::AcqRel, Ordering::Acquire);
+        }
+    }
+
     /// Ends all scripts of clients, since the node ends. Whether one goes on, because it has written.
     pub fn kill_all(&self) -> bool {
         self.aside().iter().for_each(|debugged| debugged.stop());
@@ -232,10 +253,8 @@ impl Control {
 
     /// As [`Control::busy`], for who waits for a slot. Any other holder lets go of it soon.
     pub(crate) fn busy_with(&self, slot: Slot, now: Mono, slow_ms: u64) -> Option<Error> {
-        let is_in_the_way = |running: &&Arc<Running>| {
-            let may_hold = running.may_hold_more.load(Ordering::Relaxed) || running.slots.contains(&slot);
-            may_hold && slow_ms > 0 && running.ms(now) >= slow_ms
-        };
+        let is_in_the_way =
+            |running: &&Arc<Running>| running.may_hold(slot) && slow_ms > 0 && running.ms(now) >= slow_ms;
         self.list().iter().find(is_in_the_way).map(|running| busy_error(running))
     }
 

@@ -1,7 +1,8 @@
 //! What a script takes before its slots, so that it gets all it asks for once it has written. See the head of [`super`].
 
 use super::reach::{Bounds, Reach};
-use crate::execute::{self, Outcome, admission};
+use crate::execute::waiting::Wanted;
+use crate::execute::{Outcome, admission};
 use crate::{Error, ExecContext, Session};
 use proto::Slot;
 use storage::TokenHeld;
@@ -27,7 +28,7 @@ pub(super) enum Taken<'g> {
 #[inline]
 pub(super) fn take<'g>(
     context: &ExecContext<'g>,
-    session: &Session,
+    session: &mut Session,
     script: &Script,
 ) -> Result<Taken<'g>, Error> {
     let reach = match script.bounds {
@@ -63,7 +64,8 @@ pub(super) fn take<'g>(
     // Who closes the gate waits for one such script, and not for all that stand in line.
     match keyspace.token().take_soon().filter(|_| !keyspace.gate().is_closed()) {
         Some(token) => Ok(Taken::Runs(Some(token))),
-        None => execute::held(context, Slot::default()).map(Taken::Not),
+        None if keyspace.token().is_barred() => Ok(Taken::Not(Outcome::again_later())),
+        None => Wanted::by_script(script.slots, true).wait_for(context, session, None).map(Taken::Not),
     }
 }
 

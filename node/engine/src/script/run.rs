@@ -18,6 +18,7 @@ use crate::execute::admission;
 use crate::execute::exec_context::Ran;
 use crate::execute::locks::Locks;
 use crate::execute::outcome::Again;
+use crate::execute::waiting::Wanted;
 use crate::execute::{self, Outcome};
 use crate::keys::{Keys, SizeLimit, evict};
 use crate::spec::flag;
@@ -280,10 +281,19 @@ pub(crate) fn execute(
         Taken::TakesTokenLater => (None, true),
         Taken::Not(outcome) => return Ok(outcome),
     };
+    let has_token = wants_token || token.is_some();
+    let wanted = Wanted::by_script(&slots, has_token);
+    if let Some(outcome) = wanted.await_turn(context, session)? {
+        return Ok(outcome);
+    }
     let locks = match Locks::take_for_client(context, &slots) {
         Ok(locks) => locks,
-        Err(slot) => return execute::held(context, slot),
+        Err(slot) => return wanted.wait_for(context, session, Some(slot)),
     };
+    // A script on a worker is listed only if it moves.
+    if context.local.scripts.aside.is_none() {
+        wanted.note_held(context, session);
+    }
     admission::check_import(session)?;
     let mut keys = execute::keys(context, session, locks);
     if let Some(slot) = execute::paused(&mut keys, session, &slots) {
@@ -308,7 +318,10 @@ pub(crate) fn execute(
     let again = invoke(context, session, spec, &mut keys, &prepared, args, terms, slots, out);
     let Some(again) = again else { return Ok(Outcome::Done) };
     out.truncate(start);
-    if let Again::Held(slot) = again { execute::held(context, slot) } else { Ok(again.into()) }
+    match again {
+        Again::Held(slot) => Wanted::by_script(&[slot], has_token).wait_for(context, session, Some(slot)),
+        again => Ok(again.into()),
+    }
 }
 
 /// Runs EVAL and its kin in a transaction, under the exclusive global lock.

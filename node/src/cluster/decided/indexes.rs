@@ -10,6 +10,7 @@ use base64ct::{Base64UrlUnpadded, Encoding};
 use gossip::Topology;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use storage::lock_queue::Ticket;
 use storage::rdb::lzf;
 
 /// What names of settings begin with.
@@ -191,7 +192,18 @@ pub(crate) async fn decide<E: Env>(
 
 /// Has the indexes that were decided, unless their list is still to be fetched.
 pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    take_up_with(shared, topology, None);
+}
+
+pub(super) fn take_up_with<'s, E: Env>(
+    shared: &'s Shared<E>,
+    topology: &Topology,
+    closed: Option<storage::GateClosed<'s>>,
+) {
     let (state, catalogue) = (&shared.state.sharing, &shared.engine.search);
+    if closed.is_some() {
+        catalogue.set_changing(false);
+    }
     let Some(decided) = Decided::of(shared, topology) else { return catalogue.set_behind(true) };
     let last = state.indexes().in_force.take();
     // A replayed command may have changed the indexes since.
@@ -203,13 +215,17 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
         None => (catalogue.defined(), decided.all()),
     };
     wanted.retain(|defined, text| !decided.is_orphan(defined, text));
-    let has_joined = last.as_ref().is_some_and(|(last, _)| last.cluster != decided.cluster);
-    if has_joined && brings_slots(shared, topology) {
-        propose(shared, before.iter().filter(|(defined, _)| !wanted.contains_key(defined)));
-    }
     if wanted != before {
         let (seed, now_ms) = (shared.engine.keyspace.hash(b"search"), shared.env.now().wall.0);
-        let closed = shared.close_gate();
+        let close = || shared.state.pending_indexes.close_gate(&shared.engine.keyspace, Ticket::default());
+        let Some(closed) = closed.or_else(close) else {
+            state.indexes().in_force = last;
+            return catalogue.set_changing(true);
+        };
+        let has_joined = last.as_ref().is_some_and(|(last, _)| last.cluster != decided.cluster);
+        if has_joined && brings_slots(shared, topology) {
+            propose(shared, before.iter().filter(|(defined, _)| !wanted.contains_key(defined)));
+        }
         let (gone, errors) =
             catalogue.redefine(&before, &wanted, seed, now_ms, last.is_none() || catalogue.is_behind());
         crate::backup::marks::mark_indexes(shared, Some(&before), &wanted);

@@ -8,6 +8,7 @@ pub mod directives;
 pub mod indexes;
 pub mod regions;
 pub(crate) mod sharing;
+pub(crate) mod state;
 mod voters;
 
 pub use voters::ask_voters;
@@ -58,4 +59,17 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
             Kind::Region => regions::take_up(shared, topology),
         }
     }
+}
+
+/// Puts in force what [`take_up`] has had to leave, as soon as the global lock is to be had.
+pub(crate) async fn take_up_pending<E: Env>(shared: std::sync::Arc<Shared<E>>) {
+    type TakeUp<E> = for<'s> fn(&'s Shared<E>, &Topology, Option<storage::GateClosed<'s>>);
+    let follow = async |pending: &state::Pending, take_up: TakeUp<E>| loop {
+        let closed = shared.close_gate_in_turn(pending.next().await).await;
+        let topology = shared.topology.load_full().expect("a version was adopted before the wait");
+        take_up(&shared, &topology, Some(closed));
+        pending.end();
+    };
+    let indexes = follow(&shared.state.pending_indexes, indexes::take_up_with);
+    futures_util::future::join(indexes, follow(&shared.state.pending_regions, regions::take_up_with)).await;
 }

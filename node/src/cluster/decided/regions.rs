@@ -8,12 +8,25 @@ use gossip::Topology;
 use regions::{Phase, Registry};
 use std::sync::atomic::Ordering;
 use storage::GateClosed;
+use storage::lock_queue::Ticket;
 
 /// Puts the decided registry in force.
 pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    take_up_with(shared, topology, None);
+}
+
+pub(super) fn take_up_with<'s, E: Env>(
+    shared: &'s Shared<E>,
+    topology: &Topology,
+    closed: Option<GateClosed<'s>>,
+) {
     let next = Registry::read(|name| topology.setting(name));
-    if shared.regions.data.registry().as_deref() != next.as_ref() {
-        adopt(shared, next, &shared.close_gate());
+    // The new registry may refuse writes, so short commands wait for it too.
+    let close = || shared.state.pending_regions.close_gate(&shared.engine.keyspace, Ticket::urgent());
+    if shared.regions.data.registry().as_deref() != next.as_ref()
+        && let Some(closed) = closed.or_else(close)
+    {
+        adopt(shared, next, &closed);
     }
 }
 

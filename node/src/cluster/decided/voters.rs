@@ -39,7 +39,12 @@ pub fn ask_voters<E: Env>(
             }
             let then =
                 last.lock().unwrap_or_else(PoisonError::into_inner).take().expect("one answer is the last");
-            then(pending.refused.take().map_or(Ok(()), Err));
+            let result = pending.refused.take().map_or(Ok(()), Err);
+            match kind {
+                Kind::Directive => then(result),
+                Kind::Search => asking.state.pending_indexes.when_in_force(|| then(result)),
+                Kind::Region => asking.state.pending_regions.when_in_force(|| then(result)),
+            }
         });
         shared.control.ask(Command::Decide(Request::Setting { name, value }), answer);
     }

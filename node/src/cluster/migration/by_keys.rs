@@ -5,6 +5,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use proto::Slot;
 use std::time::Duration;
+use storage::lock_queue::Ticket;
 
 /// Between two looks. Choice: a look for the exclusive global lock holds clients up for a moment.
 const LOOK: Duration = Duration::from_millis(5);
@@ -30,8 +31,12 @@ pub async fn await_no_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) -> boo
 /// At the source, once the slot is marked: ends when no command is under way that has not seen the mark, and so could make a key here
 /// that has left.
 pub async fn await_earlier_commands<E: Env>(shared: &Shared<E>, slot: Slot) {
-    let keyspace = &shared.engine.keyspace;
-    while keyspace.gate().try_close().is_none_or(|_closed| keyspace.holds().has(slot)) {
+    loop {
+        let closed = shared.close_gate_in_turn(Ticket::default()).await;
+        if !shared.engine.keyspace.holds().has(slot) {
+            return;
+        }
+        drop(closed);
         tokio::time::sleep(LOOK).await;
     }
 }

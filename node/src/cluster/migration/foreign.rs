@@ -89,11 +89,11 @@ async fn empty<E: Env>(
     gate: &mut GateReader,
 ) -> bool {
     loop {
+        let inside = shared.enter_gate_in_turn(gate).await;
         let is_current = shared.topology.load().as_ref().is_some_and(|t| t.ver == topology.ver);
         if !is_current || !shared.status(shared.env.now().mono).has_lease {
             return false;
         }
-        let inside = gate.enter_wait();
         engine::keys::slot_delete::wake_waiters(&shared.engine, slot);
         // Caches of clients hear of later changes from the new owner alone.
         let deleted = delete_some(shared, slot);

@@ -32,11 +32,28 @@ const REMEMBERED_MAX: usize = 64;
 /// The moves that this node takes or took part in; the newest last.
 #[derive(Default)]
 pub struct Migrations {
+    /// The slots that tasks of this node are sending.
+    claimed: Mutex<Vec<SlotRange>>,
     pub(super) all: Mutex<Vec<Migration>>,
     pub(super) arriving: Mutex<Arriving>,
 }
 
 impl Migrations {
+    /// False: another task has some of these slots, and nothing was changed.
+    pub(super) fn claim(&self, slots: &[SlotRange]) -> bool {
+        let mut claimed = proto::lock(&self.claimed);
+        let is_free =
+            |new: &SlotRange| claimed.iter().all(|old| old.last < new.first || new.last < old.first);
+        let are_free = slots.iter().all(is_free);
+        if are_free {
+            claimed.extend(slots);
+        }
+        are_free
+    }
+    pub(super) fn release(&self, slots: &[SlotRange]) {
+        proto::lock(&self.claimed).retain(|range| !slots.contains(range));
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, Vec<Migration>> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -300,6 +300,7 @@ fn run_lane<E: Env>(
                     _ => break super::host::refuse_unfinished(stats, &mut out),
                 }
             }
+            session.leave_lock_queue();
             if stats.errors.get() > failed {
                 failures.push((spec, std::mem::replace(&mut out, Reply::new(false))));
             }

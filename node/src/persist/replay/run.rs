@@ -7,7 +7,7 @@ use super::side_threads::{Job, PAUSE};
 use super::{Applied, Applier, ApplyError, selected};
 use crate::env::Env;
 use crate::persist::values_ahead::needs_lost_value;
-use crate::shared::Shared;
+use crate::shared::{Shared, Thread};
 use crate::verify::marks;
 use engine::spec::flag;
 use engine::stats::Stats;
@@ -73,6 +73,10 @@ impl<E: Env> Applier<E> {
         plan: &Plan<'_>,
         each: &mut dyn FnMut(&Applied<'_>),
     ) -> Result<(), ApplyError> {
+        self.run_units(plan, each).inspect_err(|_| self.session.leave_lock_queue())
+    }
+
+    fn run_units(&mut self, plan: &Plan<'_>, each: &mut dyn FnMut(&Applied<'_>)) -> Result<(), ApplyError> {
         let mut progress =
             Progress { plan, dbs: Vec::with_capacity(plan.units.len() + 1), told: 0, mark: None, each };
         progress.dbs.push(self.session.db);
@@ -89,11 +93,7 @@ impl<E: Env> Applier<E> {
             match self.run_shared(&mut progress, end)? {
                 Outcome::NeedsGate => self.run_exclusive(&mut progress)?,
                 Outcome::Later => self.run_job(&progress),
-                // Another command holds the slot. It ends soon, or is ended.
-                Outcome::Busy(_) => {
-                    self.shared.end_slow_scripts();
-                    std::thread::yield_now();
-                }
+                Outcome::Busy(_) => self.shared.block_stream(&self.session.ticket),
                 _ => {}
             }
             self.errors.check()?;
@@ -123,7 +123,10 @@ impl<E: Env> Applier<E> {
     fn run_shared(&mut self, progress: &mut Progress<'_>, end: usize) -> Result<Outcome, ApplyError> {
         let Applier { shared, gate, local, session, out, errors, side_threads, link, .. } = self;
         let (plan, keyspace) = (progress.plan, &shared.engine.keyspace);
-        let _inside = gate.enter_wait();
+        let Some(_inside) = gate.enter_soon() else {
+            shared.queue_at_gate(&mut session.ticket);
+            return Ok(Outcome::again_later());
+        };
         look_at_link(shared, *link)?;
         let (settings, stats) = (shared.settings(), stream_stats(shared));
         let (batch_state, mut host) = (batch_state(shared, &settings), StreamHost::new(shared));
@@ -172,6 +175,7 @@ impl<E: Env> Applier<E> {
             } else if marks::is_mark(plan.args(unit)) {
                 progress.mark = Some(at);
             }
+            session.leave_lock_queue();
             progress.dbs.push(session.db);
             progress.tell(side_threads.oldest(errors), errors);
             if keyspace.gate().is_closed() || errors.has_stopped() || progress.mark.is_some() {
@@ -186,6 +190,7 @@ impl<E: Env> Applier<E> {
 
     /// Makes a graph's next version without any lock, while clients read the one before. The next unit then runs again.
     fn run_job(&mut self, progress: &Progress<'_>) {
+        self.session.leave_lock_queue();
         let (_, args) =
             progress.plan.own(&progress.plan.units[progress.next()]).next().expect("it has left the job");
         let job = self.local.effects.graphs.job.as_mut().expect("it was left");
@@ -195,8 +200,8 @@ impl<E: Env> Applier<E> {
     /// Runs the next unit under the exclusive global lock, if that is to be had.
     fn run_exclusive(&mut self, progress: &mut Progress<'_>) -> Result<(), ApplyError> {
         let (shared, unit) = (&*self.shared, &progress.plan.units[progress.next()]);
-        let Some(closed) = shared.engine.keyspace.gate().try_close() else {
-            shared.end_slow_scripts();
+        let Some(closed) = shared.engine.keyspace.close_in_turn(&mut self.session.ticket) else {
+            shared.block_stream(&self.session.ticket);
             return Ok(());
         };
         look_at_link(shared, self.link)?;
@@ -270,5 +275,5 @@ pub(super) fn look_at_link<E: Env>(shared: &Shared<E>, link: Option<u64>) -> Res
 }
 
 fn stream_stats<E: Env>(shared: &Shared<E>) -> &Stats {
-    shared.stats.last().expect("one is for what is carried out again")
+    shared.stats_of(Thread::Stream)
 }

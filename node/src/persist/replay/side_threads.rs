@@ -6,7 +6,7 @@
 
 use super::host::{Failures, StreamHost, batch_state, local, report};
 use crate::env::Env;
-use crate::shared::Shared;
+use crate::shared::{Shared, Thread};
 use crossbeam::channel::{Receiver, Sender, unbounded};
 use engine::stats::Stats;
 use engine::{Local, Outcome, Session, Spec, execute};
@@ -102,7 +102,7 @@ impl SideThreads {
 
 /// The counters with this number, which is below the number of workers.
 pub(super) fn stats<E: Env>(shared: &Shared<E>, index: usize) -> &Stats {
-    &shared.stats[2 * shared.inboxes.len() + index]
+    shared.stats_of(Thread::Replay(index))
 }
 
 fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, events: &Sender<Event>) {
@@ -121,10 +121,9 @@ fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, e
         context.local.ticked = (shared.env.ticks())();
         match execute(&mut context, &mut session, &Ok(job.spec), &args, None, &mut out) {
             Outcome::Done => break,
-            Outcome::Busy(_) => shared.end_slow_scripts(),
+            Outcome::Busy(_) => shared.block_stream(&session.ticket),
             _ => break super::host::refuse_unfinished(stats, &mut out),
         }
-        shared.env.stall(PAUSE);
     }
     tell(Event::Done { unit: job.unit, failure: (stats.errors.get() > errors).then_some((job.spec, out)) });
 }

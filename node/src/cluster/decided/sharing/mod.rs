@@ -129,6 +129,7 @@ impl<E: Env> Sharer<E> {
         sharer.read_indexes();
         spawn_local(sharer.clone().follow_indexes());
         spawn_local(sharer.clone().make_lists());
+        spawn_local(super::take_up_pending(shared.clone()));
         sharer
     }
 
