@@ -108,7 +108,10 @@ pub async fn create<E: Env>(shared: Arc<Shared<E>>, name: String) -> Result<(), 
         return Err(format!("{ONE_DATABASE}, and the others hold {} keys", held.other_keys));
     }
     begin(&shared, &first).await?;
-    holdings(&shared, first.phase.name(), true).await.map(drop)
+    let confirmed = holdings(&shared, first.phase.name(), true).await;
+    confirmed
+        .map(drop)
+        .map_err(|why| format!("{why}. The region is created, and that node follows when it can"))
 }
 
 /// REGION JOIN.
