@@ -95,6 +95,7 @@ impl<'a> BatchState<'a> {
     }
 
     /// As [`BatchState::with`]. It is looked at in an order that counts.
+    #[inline]
     pub fn with_cached<E: Env, T>(
         shared: &Shared<E>,
         cached: &mut CachedState<E>,
@@ -148,6 +149,7 @@ impl<'a> BatchState<'a> {
     }
 
     /// It is true no more, so no command may begin with it. To be asked under the global lock.
+    #[inline]
     pub fn is_outdated(&self, state: &crate::shared::State) -> bool {
         self.ends_reads(state) || self.hints_changed != state.hints_changed.load(Ordering::Relaxed)
     }
@@ -192,6 +194,7 @@ impl<'a> BatchState<'a> {
         limit > 0 && shared.engine.keyspace.used_bytes() + beside_bytes() > limit
     }
 
+    #[inline]
     pub fn exec_context<'t, E: Env>(
         &self,
         shared: &'t Shared<E>,

@@ -134,7 +134,7 @@ fn run_plain<'g, E: Env>(
 }
 
 /// Opens a fast path if the first of these commands may take it. That and closing it cost a fifth of a small command.
-#[inline]
+#[inline(always)] // the fast path is large, and would be copied
 fn open<'g>(
     context: &mut ExecContext<'g>,
     session: &Session,
@@ -208,6 +208,7 @@ impl<E: Env> Worker<E> {
         self.process_inbox();
     }
 
+    #[inline]
     fn run_groups(self: &Rc<Self>, batch_state: &BatchState, batch: &mut Batch<E>) {
         let mut groups = std::mem::take(&mut batch.groups);
         let mut ahead = Ahead::default();
@@ -498,6 +499,9 @@ impl<E: Env> Worker<E> {
                     self.postpone(connection, batch_state.status.is_paused);
                 }
                 if !connection.park(session) {
+                    if session.ticket.has_just_starved() {
+                        self.retry.take();
+                    }
                     self.parked.borrow_mut().push(connection.clone());
                 }
                 result.ran -= 1;

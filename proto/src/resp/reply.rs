@@ -55,6 +55,9 @@ impl Reply {
     #[doc(hidden)]
     #[inline]
     pub fn total_len_since(&self, len: usize) -> usize {
+        if !self.has_references() {
+            return self.buf.len() - len;
+        }
         let later = self.references.iter().rev().take_while(|(place, _)| *place > len);
         self.buf.len() - len + later.map(|(_, string)| string.len()).sum::<usize>()
     }

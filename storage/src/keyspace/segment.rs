@@ -345,6 +345,7 @@ impl Seg {
 /// Whether two keys are equal. Those of usual lengths are compared without a call: as their first and last bytes.
 #[inline]
 pub fn is_same_key(a: &[u8], b: &[u8]) -> bool {
+    #[inline]
     fn ends<const N: usize>(key: &[u8]) -> Option<(&[u8; N], &[u8; N])> {
         Some((key.first_chunk()?, key.last_chunk()?))
     }
