@@ -124,3 +124,20 @@ fn no_thread_answers_after_the_lease_has_ended() {
     }
     assert!(server.info("cmdstat_eval").starts_with("calls=2,"));
 }
+
+#[test]
+fn the_time_of_lua_is_not_charged_to_the_next_command() {
+    let server = Server::start(&[]);
+    let script = "for i = 1, 100 do for j = 1, 200000 do end redis.call('GET', KEYS[1]) end";
+    server.client().try_call(&["EVAL", script, "1", "k"]).unwrap();
+    let median_us = |command: &str| -> f64 {
+        server
+            .info(&format!("latency_percentiles_usec_{command}"))
+            .split(['=', ','])
+            .nth(1)
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    assert!(median_us("get") * 100.0 < median_us("eval") / 4.0);
+}
