@@ -27,26 +27,26 @@ struct Quiet {
 }
 
 impl Removed {
-    pub fn look<E: Env>(&mut self, shared: &Shared<E>) {
+    pub async fn look<E: Env>(&mut self, shared: &Shared<E>) {
         let (catalogue, now) = (shared.changes.feeds.catalogue(), shared.env.now().mono);
         shared.changes.deliveries().retain(|id, _| catalogue.find(id).is_some());
         let done = Vec::from_iter(catalogue.removed().iter().filter(|feed| may_drop(shared, feed)));
         self.0.retain(|id, _| done.iter().any(|feed| feed.id == *id));
         for feed in done {
             let Some(view) = shared.view.load_full() else {
-                commit(shared, feed, Piece::Forgotten);
+                commit(shared, feed, Piece::Forgotten).await;
                 continue;
             };
             let latest = Quiet { since: now, added: feed.tally.added.load(Ordering::Relaxed) };
             match self.0.get_mut(&feed.id) {
                 Some(quiet) if quiet.added != latest.added || !view.is_ok => *quiet = latest,
                 Some(quiet) if now.since(quiet.since) >= POSITIONS_KEPT => {
-                    _ = commit(shared, feed, Piece::Forgotten)
+                    _ = commit(shared, feed, Piece::Forgotten).await
                 }
                 Some(_) => {}
                 None => {
                     let has_outboxes = Slot::all().any(|slot| feed.read_outbox(slot, Outbox::is_used));
-                    if !has_outboxes || commit(shared, feed, Piece::NoOutboxes) {
+                    if !has_outboxes || commit(shared, feed, Piece::NoOutboxes).await {
                         self.0.insert(feed.id.clone(), latest);
                     }
                 }
@@ -63,11 +63,12 @@ fn may_drop<E: Env>(shared: &Shared<E>, feed: &Arc<ChangeFeed>) -> bool {
 }
 
 /// False: it is to be tried again.
-fn commit<E: Env>(shared: &Shared<E>, feed: &Arc<ChangeFeed>, piece: Piece<'_>) -> bool {
+async fn commit<E: Env>(shared: &Shared<E>, feed: &Arc<ChangeFeed>, piece: Piece<'_>) -> bool {
     // A write that began while the feed was defined may still add entries.
-    let Some(_closed) = shared.engine.keyspace.gate().try_close().filter(|_| may_drop(shared, feed)) else {
+    let _closed = shared.close_gate_in_turn(Default::default()).await;
+    if !may_drop(shared, feed) {
         return false;
-    };
+    }
     shared.changes.feeds.commit(&shared.engine, feed, &piece);
     if piece == Piece::NoOutboxes || !shared.settings().is_cluster {
         tracing::info!(

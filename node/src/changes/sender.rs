@@ -42,7 +42,7 @@ pub(super) async fn run<E: Env>(shared: Arc<Shared<E>>) {
     while !state.is_stopped.load(Ordering::Relaxed) {
         state.feeds.await_news();
         let has_begun = sender.begin_rounds(&mut gate);
-        removed.look(&shared);
+        removed.look(&shared).await;
         if sender.was_hindered {
             sleep(PACE).await;
         } else if !state.feeds.is_any() {

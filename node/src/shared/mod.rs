@@ -151,6 +151,7 @@ pub struct State {
     pub(crate) sharing: crate::cluster::decided::sharing::state::SharingState,
     pub(crate) pending_indexes: crate::cluster::decided::state::Pending,
     pub(crate) pending_regions: crate::cluster::decided::state::Pending,
+    pub(crate) pending_libraries: crate::cluster::decided::state::Pending,
     pub(crate) commits: crate::route::commits::Commits,
     pub(crate) hearing: crate::route::hearing::Hearing,
 }

@@ -66,10 +66,17 @@ pub(crate) async fn take_up_pending<E: Env>(shared: std::sync::Arc<Shared<E>>) {
     type TakeUp<E> = for<'s> fn(&'s Shared<E>, &Topology, Option<storage::GateClosed<'s>>);
     let follow = async |pending: &state::Pending, take_up: TakeUp<E>| loop {
         let closed = shared.close_gate_in_turn(pending.next().await).await;
-        let topology = shared.topology.load_full().expect("a version was adopted before the wait");
-        take_up(&shared, &topology, Some(closed));
+        if let Some(topology) = shared.topology.load_full() {
+            take_up(&shared, &topology, Some(closed));
+        }
         pending.end();
     };
-    let indexes = follow(&shared.state.pending_indexes, indexes::take_up_with);
-    futures_util::future::join(indexes, follow(&shared.state.pending_regions, regions::take_up_with)).await;
+    futures_util::future::join3(
+        follow(&shared.state.pending_indexes, indexes::take_up_with),
+        follow(&shared.state.pending_regions, regions::take_up_with),
+        follow(&shared.state.pending_libraries, |shared, _, closed| {
+            sharing::install::write_libraries(shared, closed)
+        }),
+    )
+    .await;
 }

@@ -1,4 +1,4 @@
-//! Decided indexes or regions that wait for the global lock, because a script or long command runs.
+//! Decided indexes, regions or libraries that wait for the global lock, because a script or long command runs.
 
 use proto::lock;
 use std::sync::Mutex;

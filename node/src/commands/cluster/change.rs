@@ -101,6 +101,8 @@ pub fn slots<E: Env>(cx: &mut HostCx<E>, change: SlotChange, is_ranges: bool) ->
     let (node, slots) = (view.myself, ranges(chosen));
     let request = match change {
         SlotChange::Add => Request::AddSlots { node, slots },
+        // The node stops serving the slots at once, so the scripts that run in them end first.
+        SlotChange::Delete if !cx.host.is_exclusive && !cx.is_nested() => return Ok(HostOutcome::NeedsGate),
         SlotChange::Delete => Request::DelSlots { node, slots },
     };
     ask(cx, Command::Decide(request))

@@ -100,7 +100,7 @@ impl<E: Env> Sharer<E> {
                 replace_all(&self.shared, users, self.asking_client.get());
                 self.users_epoch.set(self.shared.users.epoch());
             }
-            // Without the global lock, which would end slow scripts. The data get them under it, in `write_libraries`.
+            // Without the global lock, which would wait for slow scripts. The data get them under it, in `write_libraries`.
             Contents::Libraries(set) => scripts.libraries.set_decided(Some(set.clone())),
             // No version names them.
             Contents::Indexes(_) => {}
@@ -117,19 +117,19 @@ impl<E: Env> Sharer<E> {
             self.install_list(&current.lists[Kind::Users as usize]);
         }
     }
+}
 
-    /// Has the append-only file and the replicas of a primary that serves get the libraries. They count when sharing ends.
-    pub(super) fn write_libraries(&self) {
-        let engine = &self.shared.engine;
-        let (libraries, status) = (&engine.scripts.libraries, self.shared.status(self.now()));
-        let is_held_up =
-            status.is_replica || status.is_paused || status.is_changing_role || status.is_loading;
-        if status.has_lease
-            && !is_held_up
-            && !libraries.set().is_like(&libraries.of_data())
-            && let Some(closed) = engine.keyspace.gate().try_close()
-        {
-            engine::commands::script::function::write_decided(engine, &closed);
-        }
+/// Has the append-only file and the replicas of a primary that serves get the libraries. They count when sharing ends.
+pub(crate) fn write_libraries<'s, E: Env>(shared: &'s Shared<E>, closed: Option<storage::GateClosed<'s>>) {
+    let engine = &shared.engine;
+    let (libraries, status) = (&engine.scripts.libraries, shared.status(shared.env.now().mono));
+    let is_held_up = status.is_replica || status.is_paused || status.is_changing_role || status.is_loading;
+    let close = || shared.state.pending_libraries.close_gate(&engine.keyspace, Default::default());
+    if status.has_lease
+        && !is_held_up
+        && !libraries.set().is_like(&libraries.of_data())
+        && let Some(closed) = closed.or_else(close)
+    {
+        engine::commands::script::function::write_decided(engine, &closed);
     }
 }

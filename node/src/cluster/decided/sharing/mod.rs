@@ -16,7 +16,7 @@ mod edit;
 mod fetch;
 mod files;
 mod indexes;
-mod install;
+pub(super) mod install;
 mod list;
 pub mod state;
 mod turn_on;
@@ -139,7 +139,7 @@ impl<E: Env> Sharer<E> {
         let is_other_cluster = self.adopted.send_replace(topology.clone()).cluster != topology.cluster;
         self.decided.replace(Version::binding(topology));
         if (is_other_cluster || self.number() == 0) && self.in_force.take().is_some() {
-            self.write_libraries();
+            install::write_libraries(&self.shared, None);
             self.shared.engine.scripts.libraries.set_decided(None);
             self.held.borrow_mut().retain(|id, _| id.is_of_indexes);
             tracing::info!("This node keeps its users and functions, and shares them no more");
@@ -213,7 +213,7 @@ impl<E: Env> Sharer<E> {
             self.publish();
         }
         self.keep_users();
-        self.write_libraries();
+        install::write_libraries(&self.shared, None);
         if !is_saved {
             let saved = version.clone();
             if are_written {
