@@ -132,7 +132,7 @@ async fn serve<E: Env>(
             scratch.run(&mut context, &mut job.session.lend(), &copies, commands, &job.conditions)
         });
         if let Ok(Verdict::Ran(changes)) = &verdict {
-            report(&shared, stats, &job, changes);
+            report(&shared, stats, &job, changes, &scratch.times);
         }
         let has_script = job.commands.iter().any(|(spec, _)| spec.has(engine::spec::flag::SCRIPT));
         // A script that was stopped has done a part of its work.
@@ -142,8 +142,8 @@ async fn serve<E: Env>(
 }
 
 /// Tells commandstats, SLOWLOG and COMMANDLOG of the commands that no owner sees. The owners count the copying and the writes.
-fn report<E: Env>(shared: &Shared<E>, stats: &Stats, job: &Job, changes: &Changes) {
-    let mut times = changes.times.iter();
+fn report<E: Env>(shared: &Shared<E>, stats: &Stats, job: &Job, changes: &Changes, times: &[(usize, u64)]) {
+    let mut times = times.iter();
     for (spec, args) in
         job.commands.iter().filter(|(spec, _)| !spec.is_single_key && !spec.command.keys.is_empty())
     {

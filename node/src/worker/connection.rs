@@ -169,7 +169,7 @@ pub struct Connection<E: Env> {
     pub has_values: Cell<bool>,
     /// What it waits for runs on the side thread.
     pub is_long_command: Cell<bool>,
-    /// Pushed messages that wait for the reply of that command. They count as output.
+    /// Pushed messages that wait for the reply of a long command, or of a blocking one that has been served. They count as output.
     held_pushes: RefCell<Option<Vec<Message>>>,
     /// Its command has ended a subscription, which was in RESP3 if true.
     pub(super) ended_subscription: Cell<Option<bool>>,
@@ -274,15 +274,17 @@ impl<E: Env> Connection<E> {
         self.is_long_command.set(true);
         self.held_pushes.replace(Some(Vec::new()));
     }
-    /// Returns the messages that have come meanwhile.
-    pub(super) fn end_long_command(&self) -> Vec<Message> {
-        self.is_long_command.set(false);
+    /// The reply has come, for which these messages have waited.
+    pub(super) fn take_held_pushes(&self) -> Vec<Message> {
         let pushes = self.held_pushes.take().unwrap_or_default();
         self.output_bytes.update(|bytes| bytes - pushes.iter().map(|push| push.len()).sum::<usize>());
         pushes
     }
-    /// False: no long command runs.
+    /// False: it need not wait for a reply.
     pub(super) fn hold_push(&self, push: &Message) -> bool {
+        if self.phase() == Phase::Blocked && self.waiter().is_some_and(|waiter| waiter.has_ended()) {
+            self.held_pushes.borrow_mut().get_or_insert_default();
+        }
         let Some(held) = &mut *self.held_pushes.borrow_mut() else { return false };
         self.output_bytes.update(|bytes| bytes + push.len());
         held.push(push.clone());

@@ -125,7 +125,7 @@ impl<E: Env> Worker<E> {
             self.shared.tracking.end(done.client);
             return crate::observe::monitor::end_monitoring(&self.shared, done.client);
         };
-        let pushes = connection.end_long_command();
+        connection.is_long_command.set(false);
         let mut session = connection.session.borrow_mut();
         done.session.hand_over(&mut session);
         if connection.phase() != Phase::Waiting {
@@ -133,15 +133,11 @@ impl<E: Env> Worker<E> {
         }
         let written = if session.written == done.session.written { 0 } else { done.session.written };
         session.take_back(done.session);
-        for push in pushes.iter().filter(|push| push.is_for(&session)) {
-            done.reply.raw(push);
-        }
         drop(session);
         let shown = if done.is_data { Shown::Everything } else { Shown::Nothing };
         let mut ending = Ending { term: done.term, written, shown, has_lost_lease: done.is_void };
         if let Some(command) = done.unrun {
-            self.run_next(&connection, command.to_vec());
-            ending = Ending::default();
+            return self.run_next(&connection, command.to_vec());
         } else if let Some(errand) = done.errand {
             self.send_errand(&connection, &connection.session.borrow(), errand);
             ending = Ending::default();
@@ -155,7 +151,7 @@ impl<E: Env> Worker<E> {
     pub(super) fn run_next(&self, connection: &Rc<Connection<E>>, command: Vec<u8>) {
         connection.put_back(command);
         connection.set_phase(Phase::Ready);
-        self.go_on(connection);
+        self.reply_late(connection, &mut Default::default(), Ending::default());
     }
 
     pub(super) fn send_errand(

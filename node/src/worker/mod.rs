@@ -123,8 +123,8 @@ pub struct Worker<E: Env> {
     unsent: RefCell<held::Unsent>,
     /// Room for the messages that are gathered from the inbox.
     pushes: Cell<pushes::Gathered>,
-    /// Messages that a batch has taken from the inbox, and left for its end.
-    set_aside: RefCell<VecDeque<WorkerMessage<E::Socket>>>,
+    /// Messages that a batch has taken from the inbox, and left for its end. The box keeps the worker `Unpin`.
+    set_aside: Box<RefCell<VecDeque<WorkerMessage<E::Socket>>>>,
     /// Values that connections wait for.
     trips: RefCell<cold_values::Trips>,
     /// When the parked ones run their commands again.
@@ -201,7 +201,7 @@ impl<E: Env> Worker<E> {
             held: RefCell::default(),
             unsent: RefCell::default(),
             pushes: Cell::default(),
-            set_aside: RefCell::default(),
+            set_aside: Box::default(),
             trips: RefCell::default(),
             retry: RefCell::default(),
             early: RefCell::default(),

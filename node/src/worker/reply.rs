@@ -96,6 +96,11 @@ impl<E: Env> Worker<E> {
 
     /// As [`Worker::reply`], outside of a batch.
     pub(super) fn reply_late(&self, connection: &Rc<Connection<E>>, reply: &mut Reply, ending: Ending) {
+        for push in
+            connection.take_held_pushes().iter().filter(|push| push.is_for(&connection.session.borrow()))
+        {
+            reply.raw(push);
+        }
         let (bytes, settings, now) = (reply.total_len(), self.shared.settings(), self.shared.env.now());
         let Some((until, released)) = self.shared.reply_condition(ending) else {
             return connection.close(false);

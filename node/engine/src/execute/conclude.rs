@@ -120,10 +120,7 @@ fn append_and_serve<'g>(
     });
     author.append(context, keys, &[]);
     context.local.rng = rng;
-    // A reader may cache its reply, and is not remembered again. So its invalidation has to follow.
-    for (written, reader) in served.extract_if(.., |(_, served)| served.has_only_read()) {
-        reader.deliver(written);
-    }
+    // First, so that the workers of served clients have their messages when they send the replies.
     keys.tell_listeners(context.host);
     for (written, served) in served {
         served.deliver(written);

@@ -64,8 +64,6 @@ pub struct Changes {
     pub events: Vec<(Slot, Vec<u8>, Vec<u8>)>,
     /// The commands that have run, each with its database and without long values, for the owners to judge.
     pub calls: BTreeSet<(u16, Vec<u8>)>,
-    /// The id and the ticks of each command that the client itself has sent.
-    pub times: Vec<(usize, u64)>,
 }
 
 #[doc(hidden)]
@@ -88,6 +86,8 @@ pub struct Scratch {
     seed: [u64; 2],
     /// Flushes of the node's scripts and changes of its libraries, when they were last taken over.
     scripts_seen: Option<(u64, u64)>,
+    /// The id and the ticks of each command that the client itself has sent, in the last run.
+    pub times: Vec<(usize, u64)>,
 }
 
 impl Scratch {
@@ -95,7 +95,14 @@ impl Scratch {
     pub fn new(like: &Engine, scripts: Arc<Scripts>, seed: [u64; 2]) -> Scratch {
         let writes = Arc::<Writes>::default();
         let engine = Engine { feed: writes.clone(), scripts, ..own_engine(like, seed) };
-        Scratch { stats: Stats::new(engine.table.len()), engine, writes, seed, scripts_seen: None }
+        Scratch {
+            stats: Stats::new(engine.table.len()),
+            engine,
+            writes,
+            seed,
+            scripts_seen: None,
+            times: Vec::new(),
+        }
     }
 
     /// Runs a client's commands, at the time of `context`. `Err`: they have used more than the slots
@@ -160,6 +167,7 @@ impl Scratch {
             }
             host.changes.reply = out.take();
         }
+        self.times = host.times;
         let writes = self.take_writes();
         self.empty(copies);
         restored?;
@@ -333,6 +341,7 @@ struct Confined<'a> {
     /// Of the key whose event is published next.
     event_slot: Slot,
     changes: Changes,
+    times: Vec<(usize, u64)>,
 }
 
 impl<'a> Confined<'a> {
@@ -352,6 +361,7 @@ impl<'a> Confined<'a> {
             beyond: None,
             event_slot: Slot::default(),
             changes: Changes::default(),
+            times: Vec::new(),
         }
     }
 
@@ -393,7 +403,7 @@ impl Host for Confined<'_> {
         const JUDGED_BYTES_MAX: usize = 64;
         let Ran { spec, args, db, .. } = *ran;
         if !ran.is_script {
-            self.changes.times.push((spec.id, ran.ticks));
+            self.times.push((spec.id, ran.ticks));
         }
         let places = spec.key_positions(args).unwrap_or_default();
         let has_pattern = spec.has(flag::ANY_KEY) && script::reach::has_pattern(args);

@@ -57,9 +57,6 @@ pub struct Served {
 }
 
 impl Served {
-    pub(crate) fn has_only_read(&self) -> bool {
-        self.waiter.spec.has(crate::spec::flag::READONLY)
-    }
     pub fn deliver(self, written: u64) {
         self.waiter.mailbox.deliver(self.waiter.session, self.reply, written);
     }

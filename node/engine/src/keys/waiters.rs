@@ -96,6 +96,11 @@ impl Waiter {
     pub fn is_waiting(&self) -> bool {
         self.phase.load(Ordering::Acquire) == WAITING
     }
+    /// Whether the wait is over for good, and its client's worker is about to hear of it.
+    #[doc(hidden)]
+    pub fn has_ended(&self) -> bool {
+        self.phase.load(Ordering::Acquire) == ENDED
+    }
     /// The slots beside which the waiter stands, ascending and each once.
     pub fn slots(&self) -> SmallVec<[Slot; 4]> {
         let mut slots: SmallVec<[Slot; 4]> = self.keys.iter().map(|k| Slot::of_key(k)).collect();
