@@ -55,12 +55,12 @@ def pushes_fit(program: Program, shoal: Outcome, number: int, expected: list[Pus
         ours = next((push for push in left if sequence(push) == sequence(theirs)), None)
         if ours and ours.text == theirs.text and ours.position in allowed:
             left.remove(ours)
-        elif not any(theirs.cause in concurrent(shoal, end) for end in ends_of_tracking(program, number, theirs)):
+        elif not any(theirs.cause in concurrent(shoal, end) for end in changes_of_tracking(program, number, theirs)):
             return False
     return all(
         any(
             ours.text[1:] in program.step(other).writes
-            for end in ends_of_tracking(program, number, ours)
+            for end in changes_of_tracking(program, number, ours)
             if end[0] != number or ours.position <= end[1]
             for other in concurrent(shoal, end)
         )
@@ -84,11 +84,14 @@ def ends(step: Step, push: Push) -> bool:
     return step.has("UNSUBSCRIBE", "PUNSUBSCRIBE") and step.has("__keyspace*" if "__keyspace" in push.text else "news")
 
 
-def ends_of_tracking(program: Program, number: int, push: Push) -> list[StepId]:
+def changes_of_tracking(program: Program, number: int, push: Push) -> list[StepId]:
     """2: a write that runs beside one of these steps may or may not cause the invalidation."""
     if not push.is_invalidation:
         return []
-    own = [(number, index) for index, step in enumerate(program.steps[number]) if ends(step, push)]
+    own: list[StepId] = []
+    for index, step in enumerate(program.steps[number]):
+        if ends(step, push) or step.has("HELLO") or (own and step.has("ON")):
+            own.append((number, index))
     if not program.modes[1].has("REDIRECT") or number > 1:
         return own
     return own + [(1, index) for index, step in enumerate(program.steps[1]) if step.has("TRACKING", "RESET")]
@@ -103,9 +106,6 @@ def positions(steps: list[Step], shoal: Outcome, number: int, push: Push) -> ran
     # 1: it may come one reply late.
     if following and not ends(following, push):
         last += 1
-    # 3: the event of a pop that ends a wait comes before its reply.
-    if push.ends_wait and first > 0 and steps[first - 1].has("BLPOP"):
-        first -= 1
     # 2: an invalidation may come early, but not before a reply that it outdates.
     while push.is_invalidation and first > 0 and push.text[1:] != "all":
         if steps[first - 1].has(push.text[1:]) and shoal.replies[number, first - 1][-1] not in (b"ERR", b"EXECABORT"):

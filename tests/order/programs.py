@@ -128,6 +128,9 @@ def draw(seed: int) -> Program:
         if kind == "redirect":
             modes[:2] = WITH_REDIRECT
             steps[0][1] = step("UNSUBSCRIBE __redis__:invalidate")
+            # Only its subscription makes it the target. Its other replies have no order with another connection's cache.
+            if any(one.has("HELLO", "SUBSCRIBE") for one in steps[0]):
+                continue
         if kind != "blocking":
             return program
         steps[0][dice.randrange(lengths[0])] = step("BLPOP l 0", "l")

@@ -24,9 +24,8 @@ class Push:
     is_invalidation: bool
     # How many steps of its connection were answered before it.
     position: int
-    # Only at Redis: the step that has caused it, and whether that step has ended a BLPOP of this connection.
+    # Only at Redis: the step that has caused it.
     cause: StepId = (-1, -1)
-    ends_wait: bool = False
 
 
 @dataclass
@@ -110,7 +109,7 @@ def run_in_order(port: int, judge: Client, program: Program, order: tuple[int, .
     blocked: tuple[Link, Step] | None = None
     with prepared(port, judge, program) as links:
         for number in order:
-            link, known, served = links[number], [len(other.pushes) for other in links], None
+            link, known = links[number], [len(other.pushes) for other in links]
             if blocked and link is blocked[0]:
                 judge.call("RPUSH", "l", "x")
                 link.receive(blocked[1])
@@ -132,7 +131,7 @@ def run_in_order(port: int, judge: Client, program: Program, order: tuple[int, .
                 if not blocked or other is not blocked[0]:
                     other.ask(PING)
                 for push in other.pushes[count:]:
-                    push.cause, push.ends_wait = done[-1], other is served
+                    push.cause = done[-1]
         return outcome_of(judge, links, {(early, late) for at, late in enumerate(done) for early in done[:at]})
 
 
