@@ -121,7 +121,10 @@ impl<E: Env> Worker<E> {
     ) {
         let (released, is_single) = (self.released(), pushes.len() == 1);
         let session = connection.session.borrow();
-        for message in pushes.filter(|push| !connection.hold_push(push) && push.is_for(&session)) {
+        for message in pushes {
+            if connection.hold_push(message) || !message.is_for(&session) {
+                continue;
+            }
             self.stats().net_out.add(message.len() as u64);
             if joined.len() + message.len() > JOINED_BYTES_MAX {
                 connection.send(joined, 0, released);
