@@ -264,6 +264,29 @@ fn a_client_of_the_router_hears_of_its_own_write_with_the_reply() {
 }
 
 #[test]
+fn the_router_does_not_invalidate_a_key_that_a_write_only_reads() {
+    let nodes = tests::Cluster::new().shards(2).start();
+    let mut client = Client::connect(nodes[0].open_router()).unwrap();
+    client.send_raw(b"HELLO 3\nCLIENT TRACKING ON\nGET a\nCOPY a {a}2\nGET b\n").unwrap();
+    let seen = std::iter::repeat_with(|| client.receive_text()).filter(|text| text != "invalidate (nil)");
+    assert_eq!(Vec::from_iter(seen.skip(2).take(3)), ["(nil)", "0", "(nil)"]);
+}
+
+#[test]
+fn the_messages_of_a_script_have_a_limit() {
+    let script = "local text = string.rep('x', 2^20) for i = 1, 300 do
+        local reply = redis.pcall('PUBLISH', 'news', text) if reply ~= 0 then return {i, reply.err} end end";
+    let server = start();
+    let mut client = server.client();
+    client.send(&["EVAL", script, "0"]).unwrap();
+    assert_eq!(
+        client.receive_text(),
+        "257 ERR The script has reached its limit of 256 MiB of published messages"
+    );
+    assert_eq!(client.run("EVAL return(redis.call('PUBLISH','news','x')) 0"), "0");
+}
+
+#[test]
 fn messages_follow_the_protocol_of_their_subscriber() {
     let server = start();
     let mut client = server.client();

@@ -164,3 +164,52 @@ fn the_work_of_a_node_waits_for_a_script_that_has_written() {
     }
     assert_eq!(nodes[1].server.run("MGET {b}0 {b}1 {b}2"), "2 2 2");
 }
+
+/// Runs until somebody subscribes to `go`.
+const AWAIT_GO: &str = "while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 do end";
+
+#[test]
+fn a_slot_is_given_up_after_its_script_and_not_with_the_key_that_it_makes() {
+    let nodes = Cluster::new().shards(2).args(&["--busy-reply-threshold", "400"]).start();
+    let (server, target) = (&nodes[0].server, nodes[1].server.run("CLUSTER MYID"));
+    let slot = proto::Slot::of_key(b"b");
+    for (lines, reply) in [
+        ("CLUSTER FLUSHSLOTS".into(), "ERR DB must be empty"),
+        (format!("CLUSTER SETSLOT {slot} NODE {target}"), "ERR Can't assign hashslot"),
+        (format!("MULTI\nCLUSTER DELSLOTS {slot}\nCLUSTER ADDSLOTS {slot}\nEXEC"), "OK OK"),
+    ] {
+        let (mut script, mut operator, mut signal) = (server.client(), server.client(), server.client());
+        script.ok("FLUSHALL");
+        script.send(&["EVAL", &format!("{AWAIT_GO} return redis.call('INCR', KEYS[1])"), "1", "b"]).unwrap();
+        eventually("the script is slow", || server.run("GET b").starts_with("BUSY"));
+        operator.send_raw(format!("{lines}\n").as_bytes()).unwrap();
+        await_waiter(server);
+        signal.ok("SUBSCRIBE go");
+        assert_eq!(script.receive_text(), "1", "{lines}");
+        signal.ok("UNSUBSCRIBE");
+        let replies = Vec::from_iter(lines.lines().map(|_| operator.receive_text()));
+        assert!(replies.last().unwrap().starts_with(reply), "{replies:?}");
+        assert_eq!(server.run("GET b"), "1");
+    }
+}
+
+#[test]
+fn a_replica_applies_what_it_has_received_before_it_becomes_a_primary() {
+    for (lines, name) in [("REPLICAOF NO ONE", "replicaof"), ("MULTI\nSLAVEOF NO ONE\nEXEC", "exec")] {
+        let (primary, replica) = (Server::start(&[]), Server::start(&WORKERS));
+        replica.replicate(&primary);
+        replica.catch_up(&primary);
+        let (mut script, mut operator, mut signal) = (replica.client(), replica.client(), replica.client());
+        script.send(&["EVAL", AWAIT_GO, "1", "n"]).unwrap();
+        eventually("the script runs", || replica.run("INFO commandstats").contains("numsub"));
+        pipeline(&mut primary.client(), &["INCR n\nSWAPDB 1 2"; 500].join("\n"));
+        let offset = |server: &Server, name| server.info(name).parse::<u64>().unwrap();
+        let sent = offset(&primary, "master_repl_offset");
+        eventually("all has arrived", || offset(&replica, "slave_read_repl_offset") >= sent);
+        operator.send_raw(format!("{lines}\n").as_bytes()).unwrap();
+        eventually("the operator waits", || replica.run("CLIENT LIST").contains(&format!("cmd={name}")));
+        signal.ok("SUBSCRIBE go");
+        assert!(lines.lines().all(|_| !operator.receive().unwrap().is_error()));
+        assert_eq!((replica.info("role"), replica.run("GET n")), ("master".into(), "500".into()));
+    }
+}

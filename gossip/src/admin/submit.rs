@@ -373,7 +373,8 @@ impl Core {
     }
 
     /// Slots of ours that a request gives away.
-    fn given_up(&self, request: &Request) -> Vec<SlotRange> {
+    #[doc(hidden)]
+    pub fn given_up(&self, request: &Request) -> Vec<SlotRange> {
         let topo = &self.record.topology;
         let Some(mine) = topo.tenure_of(self.me()) else { return Vec::new() };
         match request {

@@ -8,6 +8,7 @@ use super::readiness::Readiness;
 use super::record_files::RecordFiles;
 use super::recovery::{cluster_file, lock, read_record, recovered, stream_file};
 use super::roles::Roles;
+use super::slot_requests::{SlotRequests, check_keys};
 use super::state::{Answer, ControlInbox, ControlRequest, LinkInfo};
 use super::vitals::Watch;
 use super::{history, passwords, state_files};
@@ -69,6 +70,7 @@ struct Driver<E: Env> {
     /// Since when a primary serves of whom they were not told yet.
     serves_since: Option<Mono>,
     pending: BTreeMap<u64, Answer>,
+    slot_requests: SlotRequests,
     next_token: u64,
     roles: Roles<E>,
     /// The stream's epoch as the file beside the topology's has it.
@@ -140,6 +142,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
         disk,
         file,
         pending: BTreeMap::new(),
+        slot_requests: SlotRequests::default(),
         next_token: 1,
         saved_epoch: roles.stream_epoch(),
         roles,
@@ -215,7 +218,8 @@ impl<E: Env> Driver<E> {
         let (mut looked_at, mut period) = (Mono(0), PERIOD);
         loop {
             let now = self.shared.env.now().mono;
-            let pause = if self.roles.is_awaited(now) { STEP } else { period };
+            let is_awaited = self.roles.is_awaited(now) || !self.slot_requests.waiting.is_empty();
+            let pause = if is_awaited { STEP } else { period };
             let due = self.core.next_deadline().min(looked_at + pause);
             let mut effects = Vec::new();
             tokio::select! {
@@ -249,6 +253,7 @@ impl<E: Env> Driver<E> {
             if self.core.is_ending(self.core.id()) && !shared.state.is_shutting_down.load(Ordering::Relaxed) {
                 self.step(Event::Staying, &mut effects);
             }
+            self.submit_slot_requests(&mut effects);
             self.look_at_settings(&mut effects);
             let position = self.core.position();
             self.say_position(&mut effects);
@@ -312,19 +317,44 @@ impl<E: Env> Driver<E> {
                 self.shared.control.publish(space, &channel, &message)
             }
             ControlRequest::Note(line) => self.tell_all(line),
-            ControlRequest::Command { command, answer } => {
-                if self.pending.len() >= PENDING_MAX {
-                    return answer(Err(Refusal::Busy));
+            ControlRequest::Command { answer, .. }
+                if self.pending.len() + self.slot_requests.waiting.len() >= PENDING_MAX =>
+            {
+                answer(Err(Refusal::Busy))
+            }
+            ControlRequest::Command { command: gossip::Command::Decide(request), answer }
+                if self.slot_requests.holds_back(&self.core, &request) =>
+            {
+                self.slot_requests.waiting.push((request, answer))
+            }
+            ControlRequest::Command { command, answer } => self.submit(command, answer, effects),
+        }
+    }
+
+    fn submit(&mut self, command: gossip::Command, answer: Answer, effects: &mut Vec<Effect>) {
+        if command == gossip::Command::Resign {
+            self.step(Event::Ending, effects);
+        }
+        let token = self.next_token;
+        self.next_token += 1;
+        self.pending.insert(token, answer);
+        self.step(Event::Command { token, command }, effects);
+    }
+
+    fn submit_slot_requests(&mut self, effects: &mut Vec<Effect>) {
+        let shared = self.shared.clone();
+        let Some(_closed) = self.slot_requests.take_turn(&shared.engine.keyspace) else { return };
+        for (request, answer) in std::mem::take(&mut self.slot_requests.waiting) {
+            match check_keys(&self.core, &shared.engine.keyspace, &request) {
+                Ok(()) => {
+                    self.roles.pause_slots(&self.core.given_up(&request));
+                    self.submit(gossip::Command::Decide(request), answer, effects);
                 }
-                if command == gossip::Command::Resign {
-                    self.step(Event::Ending, effects);
-                }
-                let token = self.next_token;
-                self.next_token += 1;
-                self.pending.insert(token, answer);
-                self.step(Event::Command { token, command }, effects);
+                Err(refusal) => answer(Err(refusal)),
             }
         }
+        // This ends the pause for a request that was refused at once.
+        effects.push(Effect::Publish);
     }
 
     fn on_inbound(&mut self, inbound: Inbound, effects: &mut Vec<Effect>) {

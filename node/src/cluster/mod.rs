@@ -19,6 +19,7 @@ pub(crate) mod refused;
 mod releases;
 mod roles;
 pub mod slot_delete;
+mod slot_requests;
 pub mod state;
 mod state_files;
 pub(crate) mod transactions;

@@ -277,10 +277,23 @@ impl<E: Env> Roles<E> {
     /// Pauses the slots that the core is giving up, and serves again those that it keeps.
     pub fn publish_slots(&self, core: &Core) {
         let stopped = core.stopped_slots();
-        let mut paused = self.paused.borrow_mut();
-        if *paused == stopped {
+        if *self.paused.borrow() == stopped {
             return;
         }
+        self.set_paused(stopped);
+        if stopped.is_empty() {
+            self.shared.engine.search.leaving.end(core.topology().ver);
+        }
+    }
+
+    /// Pauses further slots, until the next [`Roles::publish_slots`].
+    pub(super) fn pause_slots(&self, slots: &[SlotRange]) {
+        let all = [&self.paused.borrow(), slots].concat();
+        self.set_paused(&all);
+    }
+
+    fn set_paused(&self, stopped: &[SlotRange]) {
+        let mut paused = self.paused.borrow_mut();
         if !stopped.is_empty() {
             self.shared.engine.search.leaving.begin();
         }
@@ -293,9 +306,6 @@ impl<E: Env> Roles<E> {
             }
         }
         *paused = stopped.to_vec();
-        if stopped.is_empty() {
-            self.shared.engine.search.leaving.end(core.topology().ver);
-        }
     }
 }
 

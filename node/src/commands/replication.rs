@@ -36,7 +36,8 @@ const REPLICAOF: Command = Command {
         | flag::STALE
         | flag::LOADING
         | flag::NO_ASYNC_LOADING
-        | flag::EXCLUSIVE,
+        | flag::EXCLUSIVE
+        | flag::ENDS_STREAM,
     args: &[Arg::one_of(
         "args",
         &[

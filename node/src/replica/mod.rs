@@ -31,6 +31,7 @@ pub use describe::{Position, ReplicaView};
 pub use peer_version::PeerVersion;
 pub use role::{follow, follow_closed, lead, lead_closed, remember, target};
 pub use state::{Greeting, ReplInfo, ReplicationState, State, SyncRequest, Target};
+pub(crate) use stream_thread::unapplied;
 pub use wait::{
     NO_LOG, Wait, ask_for_acks, ask_for_last_acks, end_wait, log_was_synced, wait_for_copies,
     write as write_tally,

@@ -2,6 +2,7 @@
 
 use proto::lock;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, oneshot};
@@ -33,30 +34,28 @@ pub(super) struct StreamQueue {
     orders: Mutex<VecDeque<Order>>,
     bell: Notify,
     is_closed: AtomicBool,
-    /// Bytes that came and are not carried out.
-    waiting_bytes: AtomicU64,
+    /// Both count over all links.
+    received_bytes: AtomicU64,
+    done_bytes: AtomicU64,
     told: Mutex<Told>,
     has_told: Notify,
 }
 
 impl StreamQueue {
     pub fn add(&self, order: Order) {
+        if let Order::Bytes { bytes, .. } = &order {
+            self.received_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        }
         let mut orders = lock(&self.orders);
         match (order, orders.back_mut()) {
             // Of many small reads there is one piece of memory.
             (Order::Bytes { bytes, round }, Some(Order::Bytes { bytes: before, round: last }))
                 if before.len() + bytes.len() <= JOINED_BYTES_MAX =>
             {
-                self.waiting_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                 before.extend_from_slice(&bytes);
                 *last = round;
             }
-            (order, _) => {
-                if let Order::Bytes { bytes, .. } = &order {
-                    self.waiting_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-                }
-                orders.push_back(order);
-            }
+            (order, _) => orders.push_back(order),
         }
         drop(orders);
         self.bell.notify_one();
@@ -87,11 +86,16 @@ impl StreamQueue {
         self.is_closed.load(Ordering::Acquire) || lock(&self.orders).iter().any(is_tell)
     }
 
+    /// The bytes that came and are not carried out.
+    pub fn waiting(&self) -> Range<u64> {
+        self.done_bytes.load(Ordering::Acquire)..self.received_bytes.load(Ordering::Relaxed)
+    }
     pub fn waiting_bytes(&self) -> u64 {
-        self.waiting_bytes.load(Ordering::Relaxed)
+        let waiting = self.waiting();
+        waiting.end - waiting.start
     }
     pub fn are_done(&self, bytes: usize) {
-        self.waiting_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
+        self.done_bytes.fetch_add(bytes as u64, Ordering::Release);
     }
 
     /// Tells the link something, at once.

@@ -11,6 +11,7 @@ use crate::config::Durability;
 use crate::env::{Env, ThreadMain};
 use crate::persist::{Applied, Applier, ApplyError};
 use crate::shared::{Shared, throttle};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -122,12 +123,22 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
     }
 }
 
+/// The bytes that are received and about to be applied. `None`: the stream is held.
+pub(crate) fn unapplied<E: Env>(shared: &Shared<E>) -> Option<Range<u64>> {
+    (!is_held(shared)).then(|| shared.replication.stream.waiting())
+}
+
 /// Redis: a paused replica takes what its primary sends, and does not carry it out. Nor does one that loads its log anew, or
-/// writes its last files. True: the link has ended meanwhile.
+/// writes its last files.
+fn is_held<E: Env>(shared: &Shared<E>) -> bool {
+    shared.pause.holds_writes(shared.env.now().mono)
+        || shared.state.is_loading.load(Ordering::Acquire)
+        || shared.state.throttle.load(Ordering::Acquire) & throttle::LAST_FILES != 0
+}
+
+/// Waits while the stream is held. True: the link has ended meanwhile.
 async fn hold<E: Env>(shared: &Shared<E>) -> bool {
-    let is_loading = || shared.state.is_loading.load(Ordering::Acquire);
-    let is_ending = || shared.state.throttle.load(Ordering::Acquire) & throttle::LAST_FILES != 0;
-    while shared.pause.holds_writes(shared.env.now().mono) || is_loading() || is_ending() {
+    while is_held(shared) {
         if shared.replication.stream.is_end_awaited() {
             return true;
         }

@@ -16,6 +16,7 @@ use engine::{Error, Local, Ran, Session};
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
@@ -35,6 +36,7 @@ pub(super) struct Job {
     /// `None`: this node's clock.
     now_ms: Option<i64>,
     pub conditions: Conditions,
+    is_reported: Arc<AtomicBool>,
 }
 
 impl Job {
@@ -50,7 +52,8 @@ impl Job {
         session.set_user(own.user().cloned(), true);
         let (commands, is_command, client) =
             (across.queue.clone(), across.is_command, connection.client.clone());
-        Box::new(Job { copies, commands, is_command, client, session, now_ms, conditions })
+        let is_reported = across.is_reported.clone();
+        Box::new(Job { copies, commands, is_command, client, session, now_ms, conditions, is_reported })
     }
 }
 
@@ -131,7 +134,9 @@ async fn serve<E: Env>(
             };
             scratch.run(&mut context, &mut job.session.lend(), &copies, commands, &job.conditions)
         });
-        if let Ok(Verdict::Ran(changes)) = &verdict {
+        if let Ok(Verdict::Ran(changes)) = &verdict
+            && !job.is_reported.swap(true, Ordering::Relaxed)
+        {
             report(&shared, stats, &job, changes, &scratch.times);
         }
         let has_script = job.commands.iter().any(|(spec, _)| spec.has(engine::spec::flag::SCRIPT));

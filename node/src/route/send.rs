@@ -155,8 +155,9 @@ impl<E: Env> Worker<E> {
                 observe::monitor::show(&self.shared, &connection.client, &ran);
             }
             if tracks && spec.has(flag::WRITE | flag::SCRIPT) && !spec.has(flag::READONLY) {
-                let places = spec.key_positions(args).unwrap_or_default();
-                invalidate_own(&self.shared, connection.id, &mut places.iter().map(|place| args[*place]));
+                let places = spec.keys_with_flags(args).unwrap_or_default();
+                let written = places.iter().filter(|(_, flags)| flags & engine::spec::key::RO == 0);
+                invalidate_own(&self.shared, connection.id, &mut written.map(|(place, _)| args[*place]));
             }
             if remembers && spec.has(flag::READONLY | flag::SCRIPT) {
                 let places = spec.key_positions(args).unwrap_or_default();

@@ -18,6 +18,8 @@ use engine::{Error, Spec};
 use proto::{ClusterView, Mono, NodeId};
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// A transaction over several shards.
@@ -28,6 +30,8 @@ pub(super) struct Across<E: Env> {
     /// Links to the nodes that watch keys for it.
     pub watching: Vec<Rc<Link<E>>>,
     pub answer: Answer<E>,
+    /// An attempt is in commandstats and the logs already.
+    pub is_reported: Arc<AtomicBool>,
     /// Of the first attempt.
     begun: Cell<Mono>,
 }
@@ -194,7 +198,14 @@ impl<E: Env> Worker<E> {
 
 impl<E: Env> Across<E> {
     pub fn new(queue: Queue, is_command: bool, watching: Vec<Rc<Link<E>>>, answer: Answer<E>) -> Across<E> {
-        Across { queue, is_command, watching, begun: Cell::new(answer.since), answer }
+        Across {
+            queue,
+            is_command,
+            watching,
+            is_reported: Arc::default(),
+            begun: Cell::new(answer.since),
+            answer,
+        }
     }
 
     /// Whose links it uses. Its EXEC must not end a WATCH that the client has sent for a transaction of its own.

@@ -52,7 +52,11 @@ pub(crate) fn invalidate_routed<E: Env>(shared: &Shared<E>, by: Option<u64>, cha
 
 /// A client of the router sends a write to another node. That node's invalidation would come after the reply, so the client is told here.
 pub(crate) fn invalidate_own<E: Env>(shared: &Shared<E>, client: u64, keys: &mut dyn Iterator<Item = &[u8]>) {
-    let Some(tracker) = shared.tracking.get(client).filter(|tracker| !tracker.is_noloop) else { return };
+    let Some(tracker) = shared.tracking.get(client) else { return };
+    // On another connection this could overtake the reply to an earlier read, and the owner's invalidation would find no reader.
+    if tracker.is_noloop || tracker.redirect != 0 {
+        return;
+    }
     for key in keys {
         let is_broadcast = tracker.prefixes.iter().any(|prefix| key.starts_with(prefix));
         if is_broadcast || shared.tracking.forget_reader(client, key) {

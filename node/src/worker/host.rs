@@ -252,6 +252,9 @@ impl<E: Env> Host for NodeHost<'_, E> {
     fn publish_together(&mut self, messages: &[engine::execute::exec_context::Published]) {
         self.shared.publish_together(messages, self.batch_state.settings.is_cluster);
     }
+    fn unapplied_stream(&self) -> Option<std::ops::Range<u64>> {
+        crate::replica::unapplied(self.shared)
+    }
     fn stream_end(&self) -> u64 {
         self.shared.feed.end().0
     }

@@ -37,8 +37,8 @@ pub(super) fn watch(
     let wanted = Wanted::by_command(context, &slots);
     let locks = match Locks::take_for_keys(context, &slots, 0, || places.hashes()) {
         Ok(locks) => locks,
-        Err(slot) if wanted.is_beside_reservation(context, slot, places.hashes()) => {
-            return Ok(Outcome::Busy(slot));
+        Err(slot) if wanted.is_beside_reservation(context, slot, 0, places.hashes()) => {
+            return Ok(wanted.retry(context, session, slot));
         }
         Err(slot) => return wanted.wait_for(context, session, Some(slot)),
     };
@@ -62,7 +62,8 @@ pub(super) fn exec(
     }
     let flags = transaction.flags();
     if flags & flag::UNNAMED_KEYS != 0 && context.exclusive.is_none() {
-        return Ok(Outcome::NeedsGate);
+        let is_early = super::waiting::awaits_stream(context, session, flags);
+        return Ok(if is_early { Outcome::again_later() } else { Outcome::NeedsGate });
     }
     let (slots, is_held) = (transaction.slots(), transaction.hold.is_some());
     let step = transaction.lending.as_ref().map(|lending| lending.step);
@@ -97,7 +98,9 @@ pub(super) fn exec(
     let hashes = || transaction::key_hashes(session, engine);
     let locks = match Locks::take_for_keys(context, &locked, flags, hashes) {
         Ok(locks) => locks,
-        Err(slot) if wanted.is_beside_reservation(context, slot, hashes()) => return Ok(Outcome::Busy(slot)),
+        Err(slot) if wanted.is_beside_reservation(context, slot, flags, hashes()) => {
+            return Ok(wanted.retry(context, session, slot));
+        }
         Err(slot) => return wanted.wait_for(context, session, Some(slot)).map_err(|error| abort(&error)),
     };
     wanted.note_held(context, session);

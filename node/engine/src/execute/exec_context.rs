@@ -221,6 +221,11 @@ pub trait Host {
     fn dispose(&mut self, garbage: Vec<Box<dyn Any + Send>>);
     /// A keyspace notification that a client may have subscribed to.
     fn publish(&mut self, channel: &[u8], message: &[u8]);
+    /// What a replica has received and is about to apply, in bytes since the node's start. `None`: it applies nothing now.
+    #[doc(hidden)]
+    fn unapplied_stream(&self) -> Option<std::ops::Range<u64>> {
+        None
+    }
     /// Whether it takes the messages of a write by [`Host::publish_together`].
     #[doc(hidden)]
     fn publishes_together(&self) -> bool {

@@ -135,6 +135,7 @@ pub fn refuse_busy(
 /// One-shot states end with the command.
 fn finish(session: &mut Session, out: &mut Reply, start: usize, flags: u64) {
     session.leave_lock_queue();
+    session.awaited_stream = None;
     if flags & flag::ASKING == 0 && !session.in_multi() {
         session.is_asking = false;
     }
@@ -191,12 +192,12 @@ fn run_resolved(
     raw: Option<&[u8]>,
     out: &mut Reply,
 ) -> Result<Outcome, Error> {
-    if spec.command.group == Group::Search && context.engine.search.is_changing() && !session.is_primary_link
-    {
-        return context.busy_script().map_or(Ok(Outcome::again_later()), Err);
-    }
+    let awaits_indexes = spec.command.group == Group::Search
+        && context.engine.search.is_changing()
+        && !session.is_primary_link;
     // Nearly all commands of all connections: no gate has anything to say about them.
     if session.is_plain()
+        && !awaits_indexes
         && (spec.command.flags | flag::ANY) & (context.watched | flag::EXCLUSIVE | flag::SCATTERED) == 0
         && let Handler::Keys(_) = spec.command.run
     {
@@ -219,6 +220,9 @@ fn run_resolved(
         }
         return Err(aborted(context, session, spec, error));
     }
+    if awaits_indexes {
+        return context.busy_script().map_or(Ok(Outcome::again_later()), Err);
+    }
     let status = &context.status;
     let is_handed_over =
         session.takes_redirects() && status.is_replica && status.is_paused && context.cluster.is_none();
@@ -231,7 +235,7 @@ fn run_resolved(
     let is_queued = session.in_multi() && !spec.has(flag::NOT_QUEUED);
     if is_queued {
         // Redirects are told while queueing, so that the client need not send the rest.
-        if session.face != Face::OneServer {
+        if context.cluster.is_some() && session.face != Face::OneServer {
             let slots = spec.slots(args).unwrap_or_default();
             admission::route(context, session, &slots, spec.command.flags)?;
         }
@@ -262,6 +266,9 @@ fn run_resolved(
         }
     }
     if spec.has(flag::EXCLUSIVE) && context.exclusive.is_none() {
+        if waiting::awaits_stream(context, session, spec.command.flags) {
+            return Ok(Outcome::again_later());
+        }
         if let Some(prepare) = spec.command.prepare {
             prepare(context, args);
         }
@@ -456,10 +463,7 @@ pub(crate) fn run_nested_host(
     session.is_message_held = is_together && spec.has(flag::MAY_REPLICATE);
     let (outcome, is_replayed) = run_host(context, session, spec, args, out);
     if std::mem::take(&mut session.is_message_held) && !out.since(start).starts_with(b"-") {
-        keys.hold_message(
-            Published::new(PublishedBy::command(spec, session), args[1], args[2]),
-            context.host,
-        );
+        keys.hold_message(Published::new(PublishedBy::command(spec, session), args[1], args[2]));
     }
     if is_replayed {
         push(keys, args, None);
@@ -556,8 +560,8 @@ fn run_placed(
     }
     let locks = match Locks::take_for_keys(context, slots, spec.command.flags, || places.hashes()) {
         Ok(locks) => locks,
-        Err(slot) if wanted.is_beside_reservation(context, slot, places.hashes()) => {
-            return Ok(Outcome::Busy(slot));
+        Err(slot) if wanted.is_beside_reservation(context, slot, spec.command.flags, places.hashes()) => {
+            return Ok(wanted.retry(context, session, slot));
         }
         Err(slot) => return wanted.wait_for(context, session, Some(slot)),
     };

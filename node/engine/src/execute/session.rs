@@ -89,6 +89,8 @@ pub struct Session {
     pub ticket: Ticket,
     /// A lock has spoiled the attempt that is about to end.
     pub(crate) waits_for_lock: bool,
+    /// The end of [`crate::Host::unapplied_stream`] at the first attempt of the current command.
+    pub(crate) awaited_stream: Option<u64>,
     /// The PUBLISH that runs only counts its receivers. Its message follows by [`crate::Host::publish_together`].
     #[doc(hidden)]
     pub is_message_held: bool,
@@ -173,6 +175,7 @@ impl Session {
             written: 0,
             ticket: Ticket::default(),
             waits_for_lock: false,
+            awaited_stream: None,
             is_message_held: false,
         }
     }
@@ -367,6 +370,7 @@ impl Session {
             written: self.written,
             ticket: Ticket::default(),
             waits_for_lock: false,
+            awaited_stream: None,
             is_message_held: false,
         }
     }

@@ -126,6 +126,9 @@ pub fn watched_slots(session: &Session) -> SmallVec<[Slot; 4]> {
 }
 
 pub(super) fn with_watched(session: &Session, slots: &[Slot]) -> SmallVec<[Slot; 4]> {
+    if session.watches.is_none() {
+        return SmallVec::from_slice(slots);
+    }
     ascending(slots.iter().copied().chain(watched_keys(session).map(Slot::of_key)))
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: only a command that waits for a lock keeps its place. One that waits for a pause, a hold or flash makes nobody wait.
 
 use super::Outcome;
+use crate::spec::flag;
 use crate::{Error, ExecContext, Session};
 use proto::Slot;
 use storage::lock_queue::LockSet;
@@ -50,6 +51,10 @@ impl<'a> Wanted<'a> {
         }
         if !self.yields(context, session) {
             return Ok(None);
+        }
+        if session.importing.is_some() || session.is_region_link {
+            // BUSY would end the migration or the link.
+            return Ok(Some(Outcome::again_later()));
         }
         // A client ahead gets BUSY and leaves. The node's own work stays.
         let busy =
@@ -101,9 +106,25 @@ impl<'a> Wanted<'a> {
         self,
         context: &ExecContext,
         slot: Slot,
+        flags: u64,
         hashes: impl Iterator<Item = u64>,
     ) -> bool {
-        !self.is_long && context.engine.keyspace.is_reserved_for_others(slot, hashes)
+        !self.is_long
+            && flags & flag::UNNAMED_KEYS == 0
+            && context.engine.keyspace.is_reserved_for_others(slot, hashes)
+    }
+
+    /// The command tries again without sleeping. If that fails often, no later long command begins in its slots.
+    #[cold]
+    pub fn retry(self, context: &ExecContext, session: &mut Session, slot: Slot) -> Outcome {
+        context.engine.keyspace.lock_queue().miss(
+            &mut session.ticket,
+            &self.locks(),
+            &LockSet::default(),
+            false,
+        );
+        session.waits_for_lock = true;
+        Outcome::Busy(slot)
     }
 
     fn locks(self) -> LockSet {
@@ -114,6 +135,15 @@ impl<'a> Wanted<'a> {
 /// A primary's stream and the part of a transaction over several shards cannot be refused, and waiters may depend on them.
 fn goes_first(session: &Session) -> bool {
     session.is_primary_link || session.multi.as_ref().is_some_and(|multi| multi.hold.is_some())
+}
+
+/// Whether a command with these flags waits for writes of the primary that have arrived before it.
+pub(super) fn awaits_stream(context: &ExecContext, session: &mut Session, flags: u64) -> bool {
+    if flags & flag::ENDS_STREAM == 0 {
+        return false;
+    }
+    let Some(unapplied) = context.host.unapplied_stream() else { return false };
+    unapplied.start < *session.awaited_stream.get_or_insert(unapplied.end)
 }
 
 /// Ends an attempt after which the command runs again.

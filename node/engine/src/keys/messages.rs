@@ -7,14 +7,16 @@ use super::Keys;
 use crate::execute::exec_context::{Host, Published, PublishedBy};
 
 impl Keys<'_> {
-    pub(crate) fn hold_message(&mut self, message: Published, host: &mut dyn Host) {
+    pub(crate) fn hold_message(&mut self, message: Published) {
         let effects = &mut *self.effects;
         effects.has_rest = true;
         effects.messages.bytes += size_of::<Published>() + message.channel.len() + message.text.len();
         effects.messages.list.push((effects.events.len(), message));
-        if effects.messages.bytes > HELD_BYTES_MAX {
-            self.publish_messages(host);
-        }
+    }
+
+    /// Whether a script may publish once more. The messages of a transaction are no larger than its queued commands.
+    pub(crate) fn has_room_for_message(&self) -> bool {
+        self.effects.messages.bytes < HELD_BYTES_MAX
     }
 
     pub(crate) fn publish_messages(&mut self, host: &mut dyn Host) {
@@ -43,6 +45,5 @@ impl Keys<'_> {
     }
 }
 
-/// Beyond this the messages so far leave early, since nothing else bounds a script that only publishes. Choice: twice what a subscriber may
-/// have unread by default, so Redis would have disconnected it.
-const HELD_BYTES_MAX: usize = 64 << 20;
+/// Nothing else bounds a script that only publishes. Choice: as the memory of Lua, and eight times what Redis lets a subscriber have unread.
+const HELD_BYTES_MAX: usize = 256 << 20;

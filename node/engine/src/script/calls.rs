@@ -236,6 +236,9 @@ impl Run<'_, '_> {
                 // They name the arguments by their addresses, which the next command's may have.
                 self.keys.set_places(Default::default());
             }
+            Handler::Host if spec.has(flag::MAY_REPLICATE) && !self.keys.has_room_for_message() => {
+                return refused("ERR The script has reached its limit of 256 MiB of published messages");
+            }
             Handler::Host | Handler::Engine(_) => {
                 let is_done = match spec.command.run {
                     Handler::Host => {

@@ -95,6 +95,9 @@ pub const MAY_RESET: u64 = 1 << 43;
 pub const LOGGED: u64 = 1 << 44;
 /// A step of a link between regions, which builds on those before. After one has failed, the connection's later ones are refused.
 pub(crate) const IN_SEQUENCE: u64 = 1 << 45;
+/// Ends the link to the primary, so it waits for the writes that this replica has received before it.
+#[doc(hidden)]
+pub const ENDS_STREAM: u64 = 1 << 46;
 /// Counts as set on every command.
 pub const ANY: u64 = 1 << 31;
 /// While its answer is made elsewhere, its client counts as blocked.

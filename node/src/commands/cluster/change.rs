@@ -101,8 +101,6 @@ pub fn slots<E: Env>(cx: &mut HostCx<E>, change: SlotChange, is_ranges: bool) ->
     let (node, slots) = (view.myself, ranges(chosen));
     let request = match change {
         SlotChange::Add => Request::AddSlots { node, slots },
-        // The node stops serving the slots at once, so the scripts that run in them end first.
-        SlotChange::Delete if !cx.host.is_exclusive && !cx.is_nested() => return Ok(HostOutcome::NeedsGate),
         SlotChange::Delete => Request::DelSlots { node, slots },
     };
     ask(cx, Command::Decide(request))
@@ -117,10 +115,20 @@ pub fn range_arg<E: Env>(cx: &HostCx<E>, index: usize) -> Result<SlotRange, Erro
 
 pub fn flush_slots<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let node = view(cx)?.myself;
+    const NOT_EMPTY: &str = "ERR DB must be empty to perform CLUSTER FLUSHSLOTS.";
     if !cx.shared().engine.keyspace.is_empty() {
-        return Err(Error::text("ERR DB must be empty to perform CLUSTER FLUSHSLOTS."));
+        return Err(Error::text(NOT_EMPTY));
     }
-    ask(cx, Command::Decide(Request::FlushSlots { node }))
+    note(cx);
+    let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
+    let answer = move |result| {
+        pending_reply.answer(|out| match result {
+            Err(Refusal::HoldsKeys) => out.error(NOT_EMPTY),
+            _ => write_result(&shared, &result, out),
+        })
+    };
+    cx.shared().control.ask(Command::Decide(Request::FlushSlots { node }), Box::new(answer));
+    Ok(HostOutcome::Later)
 }
 
 pub fn bump_epoch<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -267,12 +275,6 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         5 if cx.is_word(3, "NODE") => {
             let node = node_arg(cx, view, 4).map_err(|_| unknown(cx))?;
-            let has_keys = cx.shared().engine.keyspace.has_keys(slot);
-            if owner == Some(me) && node != me && has_keys {
-                return Err(Error::err(&format!(
-                    "Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
-                )));
-            }
             Request::SlotTo { slot, node, asker: me }
         }
         _ => {
@@ -296,7 +298,12 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             if is_leaving && result.is_ok() {
                 by_keys::await_earlier_commands(&shared, slot).await;
             }
-            pending_reply.answer(|out| write_result(&shared, &result, out));
+            pending_reply.answer(|out| match result {
+                Err(Refusal::HoldsKeys) => out.error(&format!(
+                    "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
+                )),
+                _ => write_result(&shared, &result, out),
+            });
         });
     });
     let shared = cx.shared().clone();
