@@ -31,7 +31,7 @@ pub struct Config {
     pub validity: Option<Duration>,
     /// Replicas that a shard keeps before it lends one to a shard that has lost all of its own. `None`: it lends none.
     pub migration_barrier: Option<usize>,
-    /// A shard whose whole in-sync set is gone promotes the best of all its members once all have answered.
+    /// Has no effect. A shard whose whole in-sync set is gone always promotes its best copy once all members have answered.
     pub promote_best_of_all: bool,
     /// What is done about nodes that are ill.
     pub heal: Heal,
@@ -90,6 +90,8 @@ pub struct DataPolicy {
     pub is_cache: bool,
     /// `min-in-sync`
     pub min_in_sync: usize,
+    /// `cluster-require-full-coverage no`
+    pub allows_partial_coverage: bool,
 }
 
 /// A rule taken out, named by its number. Test only: the simulator asserts that it notices each.
@@ -131,7 +133,7 @@ pub enum Mutation {
     D18,
     /// A copy stands however old it is.
     D19,
-    /// Restarted copies count as whole whatever they have lost.
+    /// A failover does not wait for silent members.
     D20,
     /// A replica may leave though its primary does not answer.
     D21,

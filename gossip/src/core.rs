@@ -328,6 +328,9 @@ impl Core {
             HandOver { shard, tenure } => self.on_hand_over(now, from, shard, tenure, out),
             HandOverRefused { shard, reason } => self.on_hand_over_refused(shard, reason, out),
             StepAside { tenure } => self.on_step_aside(tenure, out),
+            Vitals { numbers, .. } if numbers[1..] != [0; 7] && lineage == self.record.topology.lineage => {
+                self.on_confirmed(process, numbers)
+            }
             Vitals { bits, numbers } => {
                 self.on_vitals(now.mono, from, crate::care::Vitals(bits), numbers[0] == 1)
             }

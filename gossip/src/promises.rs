@@ -101,6 +101,10 @@ impl Promises {
         }
         self.until.get(&shard.primary).copied().unwrap_or_default().max(self.blanket_until)
     }
+    /// The end of the last grant to a process, even if that is void.
+    pub(crate) fn granted_until(&self, primary: Primary) -> Mono {
+        self.until.get(&primary).copied().unwrap_or_default()
+    }
     pub fn is_free(&self, shard: &Shard, now: Mono) -> bool {
         self.free_at(shard) <= now
     }

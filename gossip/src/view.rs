@@ -60,19 +60,22 @@ fn node(core: &Core, member: &Member) -> NodeView {
     }
 }
 
-/// `cluster_state`: every slot has an owner that is not failed (or partial coverage was allowed), and this node is on
-/// the side that decides: a primary by its lease, any other by the voters it hears.
+/// `cluster_state`: every slot has an owner that the voters have not declared unserved (W17), unless partial coverage is allowed. And this
+/// node is on the side that decides: a primary by its lease, any other by the voters it hears.
 fn is_ok(core: &Core, view: &ClusterView, now: Mono) -> bool {
     let topo = core.topology();
-    // A shard that waits for a node is not served, however healthy its nodes are.
-    if core.is_halted() || topo.seal.is_some() || core.waits(now).iter().any(|w| topo.has_slots(w.shard)) {
+    if core.is_halted() || topo.seal.is_some() {
         return false;
     }
-    let wants_all = topo.setting("cluster-require-full-coverage") != Some("no");
-    let is_covered = view.slots_assigned() == Slot::COUNT && view.slots_with(Health::Failed) == 0;
-    let is_served = match core.tenure() {
-        Some(_) => core.is_lease_valid(now),
-        None => core.has_quorum(),
+    let is_covered = match topo.setting("cluster-require-full-coverage") {
+        Some("no") => true,
+        None if core.data_policy.allows_partial_coverage => view.slots_assigned() > 0,
+        _ => {
+            view.slots_assigned() == Slot::COUNT
+                && !core.waits(now).iter().any(|wait| topo.has_slots(wait.shard))
+        }
     };
-    (is_covered || !wants_all) && is_served
+    let has_slots = view.node(&core.id()).is_some_and(|me| !me.slots.is_empty());
+    is_covered
+        && if has_slots || core.tenure().is_some() { core.is_lease_valid(now) } else { core.has_quorum() }
 }

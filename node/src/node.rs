@@ -134,6 +134,11 @@ pub async fn run_until<E: Env>(
     shared.config().without_effect().for_each(|text| tracing::info!("{text}"));
     shared.state.is_loading.store(true, Ordering::Release);
     shared.persist.progress.begin(shared.env.now().wall.0 / 1000, 0);
+    let primary = match shared.settings().is_cluster {
+        true => crate::cluster::last_primary(&shared).await,
+        false => crate::replica::configured_primary(&shared),
+    };
+    crate::replica::show_primary_while_loading(&shared, primary);
     // As soon as may be: who saw the process start connects.
     let listening = crate::listen::Listening::start(&shared).await?;
     tracing::warn!("Server initialized");

@@ -11,7 +11,7 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::CHANGE_FEEDS;
+    pub const CURRENT: FeatureLevel = FeatureLevel::BEST_COPY;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
@@ -32,6 +32,9 @@ impl FeatureLevel {
     /// Slots carry the outboxes of change feeds, and primaries take their entries.
     #[doc(hidden)]
     pub const CHANGE_FEEDS: FeatureLevel = FeatureLevel(NonZeroU16::new(7).unwrap());
+    /// A failover compares stale copies too, `durability` changes while nodes run, and nodes log in by `cluster-secret`.
+    #[doc(hidden)]
+    pub const BEST_COPY: FeatureLevel = FeatureLevel(NonZeroU16::new(8).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

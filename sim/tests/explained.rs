@@ -84,7 +84,11 @@ fn faults_of_the_network_are_named() {
 
 #[test]
 fn a_full_disk_is_named() {
-    assert_named(&plan(&[Fault::FullDisk { node: 0, for_ms: 2 * LASTS_MS }]), codes_of);
+    // The clients have to fill the room that the node makes.
+    assert_named(
+        &Plan { clients: 3, ..plan(&[Fault::FullDisk { node: 0, for_ms: 2 * LASTS_MS }]) },
+        codes_of,
+    );
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn rename_over_a_broken_connection(source_decides: bool, expected: &str) {
         shards.reverse();
     }
     let [(source, old), (target, new)] = shards;
-    source.waits_for("cluster_feature_level", "7");
+    source.waits_for("cluster_feature_level", "8");
     let relay = Relay::start(target.server.port, Duration::ZERO);
     announce(target, relay.port, source);
     let router = source.open_router();
@@ -72,4 +72,14 @@ fn a_replica_that_lags_does_not_answer_reads_after_watch() {
     assert_eq!(client.run("GET stock"), "1");
     client.send_raw(b"WATCH stock\r\nGET stock\r\n").unwrap();
     assert_eq!([client.receive_text(), client.receive_text()], ["OK", "2"]);
+}
+
+#[test]
+fn the_output_limit_of_clients_does_not_end_the_link_of_a_router() {
+    let nodes = tests::Cluster::new().shards(2).start();
+    let mut client = tests::Client::connect(nodes[0].open_router()).unwrap();
+    client.ok("SETRANGE a 20000000 x");
+    nodes[1].client().try_call(&["CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0"]).unwrap();
+    assert_eq!(client.ok("GET a").as_bytes().map(<[u8]>::len), Some(20_000_001));
+    assert!(nodes[1].client().try_call(&["GET", "a"]).is_err());
 }

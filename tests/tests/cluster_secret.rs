@@ -71,3 +71,39 @@ fn open_links_are_held_to_a_new_secret() {
         eventually("the other node is refused", || nodes[0].server.log().contains(REFUSED));
     }
 }
+
+#[test]
+fn nodes_with_a_secret_need_no_masterauth() {
+    let nodes = Cluster::new().shards(2).replicas_of(1, 1).args(&["--cluster-secret", "one"]).start();
+    let (port, mut operators) = (nodes[0].open_router(), Vec::from_iter(nodes.iter().map(Node::client)));
+    for operator in &mut operators {
+        operator.ok("CONFIG SET requirepass new");
+        operator.ok("CLIENT KILL TYPE replica");
+    }
+    let mut client = tests::Client::connect(port).unwrap();
+    let forged = format!("\0shoal-node 1\0{}new", "x".repeat(32));
+    assert!(client.try_call(&["AUTH", "default", &forged]).unwrap().is_error());
+    client.ok("AUTH new");
+    client.ok("FT.CREATE books SCHEMA title TEXT");
+    client.ok("HSET a title Emma");
+    assert_eq!(client.run("FT.SEARCH books Emma NOCONTENT"), "1 a");
+    eventually("the replica has logged in", || operators[2].run("DBSIZE") == "1");
+    let slot = proto::Slot::of_key(b"a");
+    operators[1].ok(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", nodes[0].id));
+    eventually("the slot has moved", || operators[0].run("HGET a title") == "Emma");
+}
+
+#[test]
+fn a_message_that_waits_while_the_secret_changes_arrives() {
+    let nodes = Cluster::new()
+        .witnesses(1)
+        .args(&["--cluster-secret", "one", "--cluster-node-timeout", "60000"])
+        .start();
+    let mut listener = nodes[1].client();
+    listener.ok("SUBSCRIBE news");
+    set(&nodes[1], ("two", ""));
+    nodes[0].client().ok("PUBLISH news meanwhile");
+    eventually("a frame is refused", || nodes[1].server.log().contains(REFUSED));
+    set(&nodes[0], ("two", ""));
+    assert_eq!(listener.receive_text(), "message news meanwhile");
+}

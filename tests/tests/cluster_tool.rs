@@ -164,12 +164,20 @@ fn check_and_watch_name_a_primary_that_refuses_commands() {
     let watch = ["watch", &at, "--once"];
     for (change, wanted) in [
         ("CONFIG SET maxmemory 1", "refuses writes: maxmemory is reached"),
+        ("CLIENT PAUSE 600000 WRITE", "refuses writes: CLIENT PAUSE"),
         ("CONFIG SET min-replicas-to-write 1", "refuses writes: too few replicas"),
         ("ACL SETUSER default -observe", "was not checked"),
     ] {
         nodes[0].insist(change);
         says(&["check", &at], &format!("{at} {wanted}"));
         says(&watch, &format!("{at} {wanted}"));
+        for tool in ["check", "explain"].into_iter().filter(|_| wanted.starts_with("refuses")) {
+            assert_eq!(
+                cluster(&[tool, &at]).output().unwrap().status.code(),
+                Some(1),
+                "{tool} after {change}"
+            );
+        }
     }
     nodes[0].client().ok("ACL SETUSER default +observe");
     says(&watch, " 16384 of 16384 slots served");

@@ -284,3 +284,108 @@ fn check_warns_of_mixed_durability_and_of_primaries_without_a_replica() {
     assert!(told.contains("[WARNING] Directive durability differs"), "{told}");
     assert!(told.contains(&format!("[WARNING] {b} has no replica")), "{told}");
 }
+
+#[test]
+fn durability_changes_in_both_directions_while_a_client_writes() {
+    let mut trio = Trio::start("in-sync", &[]);
+    assert!(trio.nodes[2].run("CONFIG SET durability in-sync-fsync").contains("appendonly"));
+    trio.nodes[2].client().ok("CONFIG SET appendonly yes durability in-sync");
+    assert_eq!(trio.nodes[2].run("CLUSTER CONFIG GET durability"), "", "the same value stays with the files");
+    let (mut client, mut count) = (trio.nodes[0].client(), 0);
+    std::thread::scope(|threads| {
+        let operator = threads.spawn(|| {
+            for value in ["async", "in-sync-fsync", "in-sync", "async", "in-sync", "in-sync-fsync"] {
+                trio.nodes[2].client().ok(&format!("CONFIG SET durability {value}"));
+                let copies = (value != "async").then_some("2");
+                tests::eventually(value, || trio.copies(0).as_deref() == copies);
+            }
+        });
+        while !operator.is_finished() {
+            count += 1;
+            assert_eq!(client.call("INCR n"), Value::Int(count));
+        }
+    });
+    assert!(trio.nodes[2].run("CLUSTER CONFIG UNSET appendonly").contains("needs appendonly"));
+    client.ok("INCR n");
+    trio.kill(0);
+    trio.kill(1);
+    trio.restart(1);
+    assert_eq!(trio.nodes[trio.primary()].run("GET n"), (count + 1).to_string());
+}
+
+#[test]
+fn a_shard_that_has_gone_back_to_async_fails_over_again_and_again() {
+    let mut trio = Trio::start("in-sync", &[]);
+    trio.nodes[0].client().ok("SET order paid");
+    trio.nodes[0].client().ok("CONFIG SET durability async");
+    for (old, new) in [(0, 1), (1, 0)] {
+        trio.kill(old);
+        tests::eventually("a failover", || trio.nodes[new].run("GET order") == "paid");
+        trio.restart(old);
+        trio.nodes[old].catch_up(&trio.nodes[new]);
+    }
+}
+
+#[test]
+fn a_primary_that_has_lost_its_files_gets_the_keys_of_a_restarted_replica() {
+    let mut nodes = tests::Cluster::new().replicas(1).witnesses(1).args(&["--appendonly", "yes"]).start();
+    let mut client = nodes[0].client();
+    client.ok("SET order paid");
+    assert_eq!(client.run("WAITAOF 1 1 0"), "1 1");
+    nodes[1].server.kill();
+    nodes[0].server.kill();
+    std::fs::remove_dir_all(nodes[0].server.log_file(".manifest").parent().unwrap()).unwrap();
+    nodes[1].start_again();
+    nodes[0].start_again();
+    tests::eventually("the replica serves", || nodes[1].server.run("GET order") == "paid");
+    tests::eventually("both have the key", || nodes[0].server.run("DBSIZE") == "1");
+}
+
+#[test]
+fn the_snapshot_of_a_replica_counts_even_if_it_is_from_an_earlier_term() {
+    for (durability, primary) in [("async", 0), ("async", 1), ("in-sync", 0), ("in-sync", 1)] {
+        let (mut trio, replica) = (Trio::start("in-sync", &["--save", ""]), 1 - primary);
+        trio.nodes[0].client().ok("SET order paid");
+        trio.nodes[replica].client().ok("SAVE");
+        trio.nodes[0].client().ok("SET unsaved 1");
+        trio.nodes[0].client().ok(&format!("CONFIG SET durability {durability}"));
+        if primary == 1 {
+            trio.nodes[1].client().ok("CLUSTER FAILOVER");
+            trio.nodes[0].catch_up(&trio.nodes[1]);
+        }
+        trio.kill(replica);
+        trio.kill(primary);
+        trio.restart(replica);
+        trio.restart(primary);
+        assert_eq!(trio.nodes[trio.primary()].run("GET order"), "paid", "{durability}, primary {primary}");
+    }
+}
+
+#[test]
+fn the_snapshot_that_a_replica_has_of_its_former_shard_does_not_count() {
+    let mut nodes = tests::Cluster::new().shards(2).replicas_of(0, 1).args(&["--save", ""]).start();
+    nodes[0].client().ok(&format!("SET b {}", "x".repeat(10_000)));
+    nodes[1].client().ok("SET a paid");
+    nodes[2].server.catch_up(&nodes[0].server);
+    nodes[2].client().ok("SAVE");
+    nodes[2].follow(&nodes[1]);
+    tests::eventually("it has the other shard", || nodes[2].server.run("KEYS *") == "a");
+    nodes[1].client().ok("SAVE");
+    nodes[1].server.kill();
+    nodes[2].restart();
+    nodes[1].start_again();
+    tests::eventually("the primary serves its own snapshot", || nodes[1].server.run("GET a") == "paid");
+}
+
+#[test]
+fn a_primary_serves_when_both_other_voters_have_shut_down() {
+    let mut nodes = tests::Cluster::new().replicas(2).start();
+    nodes[1].server.shut_down("");
+    nodes[2].server.shut_down("");
+    // It takes a decision, and so a majority.
+    nodes[0].client().ok("CLUSTER CONFIG SET heal no");
+    nodes[0].insist("SET order paid");
+    nodes[1].start_again();
+    nodes[2].start_again();
+    nodes[0].waits_for("cluster_can_fail_over", "yes");
+}

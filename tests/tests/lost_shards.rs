@@ -163,3 +163,15 @@ fn a_move_that_was_broken_off_is_ended() {
     }
     wait_for("no open slot", || (!from.client().text("CLUSTER NODES").contains("->-")).then_some(()));
 }
+
+#[test]
+fn with_partial_coverage_the_other_shards_stay_ok() {
+    let mut nodes = tests::Cluster::new().shards(3).args(&["--cluster-require-full-coverage", "no"]).start();
+    nodes[2].server.kill();
+    tests::eventually("the shard is declared unserved", || {
+        nodes[0].server.run("CLUSTER INFO").contains("cluster_unserved_0")
+    });
+    nodes[0].waits_for("cluster_state", "ok");
+    nodes[0].client().ok("CONFIG SET cluster-require-full-coverage yes");
+    nodes[0].waits_for("cluster_state", "fail");
+}

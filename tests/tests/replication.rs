@@ -552,3 +552,15 @@ fn we_follow_a_stock_redis() {
         assert_eq!(client.run("WAIT 1 20000"), "1");
     }
 }
+
+#[test]
+fn a_replica_names_its_primary_while_it_loads() {
+    let (primary, mut replica) = (Server::start(&[]), Server::start(&["--enable-debug-command", "yes"]));
+    replica.client().ok("DEBUG POPULATE 100000");
+    replica.shut_down("SAVE");
+    let port = primary.port.to_string();
+    let slowly = ["--key-load-delay", "1000", "--loading-process-events-interval-bytes", "1024"];
+    replica.restart_to_load(&[&slowly[..], &["--replicaof", "127.0.0.1", &port]].concat());
+    assert_eq!(replica.run("ROLE"), format!("slave 127.0.0.1 {port} connect -1"));
+    assert_eq!([replica.info("role"), replica.info("loading")], ["slave", "1"]);
+}

@@ -439,3 +439,33 @@ fn config_set_does_not_move_the_port_of_the_bus() {
     let (named, _) = start(&house, &["--cluster-enabled", "yes", "--cluster-port", &free_port().to_string()]);
     named.client().ok("CONFIG SET tls-cluster yes");
 }
+
+#[test]
+fn tls_between_nodes_goes_on_and_off_node_by_node() {
+    let (house, buses) = (Authority::new("rolling"), [free_port(), free_port()]);
+    let nodes =
+        buses.map(|bus| start(&house, &["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()]));
+    let [(primary, tls_port), (replica, _)] = &nodes;
+    primary.client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
+    primary.client().ok(&format!("CLUSTER MEET 127.0.0.1 {} {}", replica.port, buses[1]));
+    let replicate = format!("CLUSTER REPLICATE {}", primary.run("CLUSTER MYID"));
+    tests::eventually("it has joined", || replica.run(&replicate) == "OK");
+    let mut listener = primary.client();
+    listener.ok("SUBSCRIBE news");
+    let steps = [
+        (primary, "yes", primary.port),
+        (replica, "yes", *tls_port),
+        (primary, "no", *tls_port),
+        (replica, "no", primary.port),
+    ];
+    for (step, (node, value, port)) in steps.into_iter().enumerate() {
+        node.client().ok(&format!("CONFIG SET tls-cluster {value} tls-replication {value}"));
+        // The request and its decision cross the bus.
+        replica.client().ok(&format!("CLUSTER CONFIG SET lfu-log-factor {step}"));
+        replica.client().ok(&format!("PUBLISH news {step}"));
+        assert_eq!(listener.receive_text(), format!("message news {step}"));
+        tests::eventually("the replica has the port", || replica.info("master_port") == port.to_string());
+        replica.catch_up(primary);
+    }
+    assert!(primary.log().contains("it has no TLS"), "open links were closed");
+}

@@ -40,13 +40,17 @@ pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
     let (mut known, mut refusals) = (Vec::new(), Vec::new());
     for node in &nodes.all {
         let (version, refusal) = ask(&nodes, node);
-        refusals.extend(refusal.map(|refusal| format!("{} {refusal}.", node.address)));
+        refusals.extend(refusal.map(|refusal| (&node.address, refusal)));
         show(node, version.as_ref(), out);
         known.extend(version.map(|version| (node.address.to_string(), version)));
     }
     let mut found = look(&nodes)?;
     found.warnings.extend(versions::difference(&known));
-    found.warnings.extend(refusals);
+    for (address, refusal) in refusals {
+        let list =
+            if matches!(refusal, Refusal::Unknown(_)) { &mut found.warnings } else { &mut found.problems };
+        list.push(format!("{address} {refusal}."));
+    }
     for primary in nodes.primaries().filter(|node| !node.slots.is_empty()) {
         if nodes.replicas_of(&primary.id).next().is_none() {
             found

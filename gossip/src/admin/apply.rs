@@ -183,6 +183,13 @@ fn setting(topo: &Topology, name: &str, value: Option<&str>, ctx: &Context<'_>) 
     }
     let mut next = successor(topo, ctx.ballot);
     next.set(name, value.map(str::to_owned));
+    if next.setting("durability") == Some("in-sync-fsync") {
+        // It holds at all nodes, whatever their files say, and needs the append-only file there.
+        if name == "appendonly" && value != Some("yes") {
+            return Err(Refusal::BadValue);
+        }
+        next.set("appendonly", Some("yes".into()));
+    }
     if name == Topology::DEFINITIONS_SETTING {
         next.settings.retain(|(name, _)| !Topology::is_definition(name));
     }

@@ -20,7 +20,9 @@ impl Core {
         let me = self.record.node;
         // Without a majority a primary may go on with the nodes that it reaches, too.
         let is_alone = mode == FailoverMode::Takeover && !self.has_quorum();
-        let shard = topo.shard_of(me).filter(|s| s.primary.node != me || is_alone);
+        // So may a primary that has restarted, and waits for its replicas (D20).
+        let has_restarted = mode == FailoverMode::Takeover && topo.tenure_of(self.me()).is_none();
+        let shard = topo.shard_of(me).filter(|s| s.primary.node != me || is_alone || has_restarted);
         let Some(shard) = shard else {
             out.push(Effect::Answer { token, result: Err(Refusal::NotReplica) });
             return;

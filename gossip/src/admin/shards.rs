@@ -187,7 +187,14 @@ pub(crate) fn drop(
 ) -> Verdict {
     let found = same(topo, shard, cas)?;
     if found.primary.node == node {
-        return Err(Refusal::LastCopy);
+        // D25: a primary leaves the set to end synchronous replication.
+        if !found.strict || topo.setting("durability").is_some_and(|decided| decided != "async") {
+            return Err(Refusal::LastCopy);
+        }
+        return change(topo, shard, ctx, |s, _| {
+            s.strict = false;
+            s.in_sync = vec![InSync { node, generation }];
+        });
     }
     // Decided even when it is not listed: it raises `rev`, which is what cancels a pending Add (D4).
     change(topo, shard, ctx, |s, _| s.in_sync.retain(|m| *m != InSync { node, generation }))
@@ -346,11 +353,18 @@ mod tests {
     }
 
     #[test]
+    fn d25_a_primary_ends_its_set_unless_the_cluster_has_decided_otherwise() {
+        let mut topo = two();
+        assert!(!run(&topo, drop_of(1, 1, 1)).unwrap().shards[0].strict);
+        topo.set("durability", Some("in-sync".into()));
+        assert_eq!(run(&topo, drop_of(1, 1, 1)), Err(Refusal::LastCopy));
+    }
+
+    #[test]
     fn d5_drop_compares_rev_and_primary() {
         let topo = two();
         assert_eq!(run(&topo, drop_of(0, 1, 2)), Err(Refusal::Changed));
         assert_eq!(run(&topo, drop_of(1, 2, 2)), Err(Refusal::Changed));
-        assert_eq!(run(&topo, drop_of(1, 1, 1)), Err(Refusal::LastCopy));
         let next = run(&topo, drop_of(1, 1, 2)).unwrap();
         assert_eq!((next.shards[0].in_sync.len(), next.shards[0].rev), (1, Epoch(2)));
         assert_eq!(run(&next, drop_of(1, 1, 2)), Err(Refusal::Changed));

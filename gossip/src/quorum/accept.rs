@@ -176,6 +176,7 @@ impl Leader {
     fn on_new_version(&mut self, now: proto::Mono, topo: &Topology) {
         self.version_changed = now;
         self.failovers.clear();
+        self.candidate_since.retain(|id, _| topo.shard(*id).is_some_and(|shard| shard.epoch != topo.ver));
         // Who has been promoted needs no preference any more.
         let is_primary = |shard, node| topo.shard(shard).is_none_or(|s| s.primary.node == node);
         self.preferred.retain(|shard, p| now < p.until && !is_primary(*shard, p.node));

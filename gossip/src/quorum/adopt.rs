@@ -40,6 +40,7 @@ impl Core {
             }
         }
         self.promises.adopted(value.ver, now.mono);
+        self.vote.confirmed.forget_ended_terms(&old, &value);
         self.vote.mask_dirty = true;
         self.vote.mask.clear();
         self.membership.follow(&value, now.mono);

@@ -1,22 +1,20 @@
-//! Failover: which shards may be given another primary, and which one.
+//! Failover: which shards may be given another primary, and asking their members. [`super::best_copy`] chooses among these.
 //!
-//! Invariant: a failover changes the primary and nothing else (D8).
-//! Invariant: without an operator's TAKEOVER no member is promoted that may lack what others hold: of a strict shard a member
-//! of the set (D6), of any other one a member that has finished a sync of this shard (D18) and was connected lately (D19).
+//! Invariant: a failover to a current copy changes the primary and nothing else (D8).
 
 use super::Role;
-use super::lead::Preference;
+use super::best_copy::{Choice, Report, Reports, STALE, best_of};
 use crate::admin::{promote, successor};
 use crate::config::Mutation;
 use crate::core::Core;
 use crate::effect::Effect;
 use crate::explain::Stage;
 use crate::marks::Mark;
-use crate::topology::{InSync, Primary, Shard, Topology};
+use crate::topology::{Primary, Shard, Topology};
 use crate::wire::Message;
 use crate::wire::v3::Position;
 use proto::view::Health;
-use proto::{Epoch, Generation, Mono, NodeId, Now, Offset, ShardId};
+use proto::{Mono, NodeId, Now, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,13 +23,7 @@ use std::sync::Arc;
 pub(crate) struct Collecting {
     began: Mono,
     pub deadline: Mono,
-    reports: BTreeMap<NodeId, Report>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Report {
-    process: Primary,
-    position: Position,
+    reports: Reports,
 }
 
 /// Whether a voter's mask says that it has no promise to the primary of the shard at this index (W8).
@@ -47,15 +39,19 @@ impl Core {
             // A primary always may stand again, but this one has nothing (D16).
             return;
         }
-        let is_stepping = self.draining.is_some() || self.tenure.as_ref().is_some_and(|t| t.is_stepping);
+        // A primary that got no lease in a whole term cannot reach the voters. Its copy would win again and again.
+        let is_stepping = self.draining.is_some()
+            || self.tenure.as_ref().is_some_and(|t| {
+                t.is_stepping || t.lease_until == Mono(0) && now >= t.began + self.times.lease
+            });
         let mut position =
             Position { is_draining: self.position.is_draining || is_stepping, ..self.position };
         let is_replica = shard.primary.node != me && !shard.strict;
-        if is_replica && !self.is_fresh(now) {
-            // D19: said in the words for a copy that is not known to be whole.
-            (position.epoch, position.offset) = Default::default();
+        let is_stale = is_replica && !self.has_current_copy(now);
+        if is_stale {
+            position.epoch.0 |= STALE;
         }
-        let is_unfit = is_replica && position.epoch == Epoch(0) && self.record.topology.has_slots(id);
+        let is_unfit = is_stale && self.record.topology.has_slots(id);
         if is_unfit && self.spread.spoken_by(from).is_some_and(|version| version < 3) {
             // D18: leaders of earlier releases promote any node that answers.
             return;
@@ -72,7 +68,7 @@ impl Core {
         let Role::Leader(leader) = &mut self.role else { return };
         let is_member = topo.shard(shard).is_some_and(|s| s.members.contains(&process.node));
         if let Some(collecting) = leader.failovers.get_mut(&shard).filter(|_| is_member) {
-            collecting.reports.insert(process.node, Report { process, position });
+            collecting.reports.insert(process.node, Report::read(process, position));
             collecting.deadline = collecting.deadline.min(now.mono + self.times.position_window);
             leader.is_stirred = true;
         }
@@ -90,20 +86,23 @@ impl Core {
         let mut next = successor(&topo, ballot);
         let mut is_changed = false;
         for (i, shard) in topo.shards.iter().enumerate() {
+            if !is_freed(&self.vote.mask, i) {
+                self.end_wait(now, shard, out);
+            }
             if !self.is_freed_by_majority(now, i) {
                 if !self.is_replacing(now, shard) {
                     self.forget_collecting(shard.id);
                 }
-            } else if let Some((to, lossy)) = self.collect(now, shard, out) {
-                let ver = next.ver;
+            } else if let Some(Choice { report, is_lossy, .. }) = self.collect(now, shard, out) {
+                let (to, ver) = (report.process, next.ver);
                 let changed = next.shard_mut(shard.id).expect("same shards");
                 promote(changed, to, ver);
                 if self.mutated(Mutation::D8) {
                     changed.in_sync.retain(|m| m.node == to.node);
                 }
-                if let Some(copy) = lossy {
+                if is_lossy {
                     self.marks.hit(Mark::Lossy);
-                    (changed.lossy, changed.in_sync) = (true, vec![copy]);
+                    (changed.lossy, changed.in_sync) = (true, vec![report.copy()]);
                 }
                 self.marks.hit(Mark::Failover);
                 is_changed = true;
@@ -185,12 +184,7 @@ impl Core {
     }
 
     /// Asks the shard's members how far they reach; says whom to promote once that is known.
-    fn collect(
-        &mut self,
-        now: Now,
-        shard: &Shard,
-        out: &mut Vec<Effect>,
-    ) -> Option<(Primary, Option<InSync>)> {
+    fn collect(&mut self, now: Now, shard: &Shard, out: &mut Vec<Effect>) -> Option<Choice> {
         let (reports, all_answered) = self.positions(now, shard, out)?;
         let Role::Leader(leader) = &self.role else { return None };
         let preferred = leader.preferred.get(&shard.id).copied();
@@ -200,9 +194,13 @@ impl Core {
         if hands_over && now.mono < deadline && preferred.is_none() {
             return None;
         }
-        let choice = self.choose(shard, &reports, preferred, all_answered);
+        let choice = self.choose(shard, &reports, preferred);
+        if choice.is_some_and(|choice| choice.awaits_others) && self.has_time_for_others(now, shard) {
+            self.ask_positions_again(now, shard, out);
+            return None;
+        }
         // D23: that primary gets the next term only after a longer wait for its replicas.
-        let stays = hands_over && choice.is_some_and(|(process, _)| process == shard.primary);
+        let stays = hands_over && choice.is_some_and(|choice| choice.report.process == shard.primary);
         let is_awaited =
             |m: &NodeId| !reports.contains_key(m) && self.membership.health(*m) != Health::Failed;
         if stays && now.mono < began + self.times.election * 2 && shard.members.iter().any(is_awaited) {
@@ -219,12 +217,18 @@ impl Core {
         choice
     }
 
+    /// D20: silent members have one node timeout, from when a copy could first have been promoted.
+    fn has_time_for_others(&mut self, now: Now, shard: &Shard) -> bool {
+        let Role::Leader(leader) = &mut self.role else { return false };
+        now.mono < *leader.candidate_since.entry(shard.id).or_insert(now.mono) + self.times.wait
+    }
+
     /// A healthy copy in the in-sync set, other than the primary's (V4).
     pub(crate) fn whole_copy(&mut self, now: Now, shard: &Shard, out: &mut Vec<Effect>) -> Option<Primary> {
         let (reports, _) = self.positions(now, shard, out)?;
         let is_fit = |r: &&Report| {
             let node = r.process.node;
-            let is_whole = shard.contains_in_sync(node, r.position.generation);
+            let is_whole = shard.contains_in_sync(node, r.position.generation) && self.is_current(shard, r);
             node != shard.primary.node && is_whole && self.unfit(shard, node).is_none()
         };
         let best = best_of(shard, reports.values().filter(is_fit), None);
@@ -236,12 +240,7 @@ impl Core {
     }
 
     /// How far the shard's members reach, and whether all of them have said so. `None`: some have yet to answer.
-    fn positions(
-        &mut self,
-        now: Now,
-        shard: &Shard,
-        out: &mut Vec<Effect>,
-    ) -> Option<(BTreeMap<NodeId, Report>, bool)> {
+    fn positions(&mut self, now: Now, shard: &Shard, out: &mut Vec<Effect>) -> Option<(Reports, bool)> {
         let Role::Leader(leader) = &self.role else { return None };
         let Some(collecting) = leader.failovers.get(&shard.id) else {
             self.ask_for_positions(now, shard, out);
@@ -272,175 +271,5 @@ impl Core {
         for member in &shard.members {
             self.send(*member, Message::PositionAsk { shard: shard.id }, out);
         }
-    }
-
-    fn choose(
-        &self,
-        shard: &Shard,
-        reports: &BTreeMap<NodeId, Report>,
-        preferred: Option<Preference>,
-        all_answered: bool,
-    ) -> Option<(Primary, Option<InSync>)> {
-        let topo: &Topology = &self.record.topology;
-        // TAKEOVER: the operator has named this copy, whatever it lacks.
-        if let Some(taken) = preferred.filter(|p| p.is_takeover).and_then(|p| reports.get(&p.node)) {
-            let is_whole = self.may_stand(shard, taken);
-            return Some((taken.process, (!is_whole).then(|| taken.copy())));
-        }
-        let preferred = preferred.map(|p| p.node);
-        let is_candidate = |r: &&Report| {
-            r.process.node == shard.primary.node
-                || topo.member(r.process.node).is_some_and(|m| !m.no_failover)
-        };
-        let is_legal = |r: &&Report| self.may_stand(shard, r);
-        let legal = Vec::from_iter(reports.values().filter(is_candidate).filter(is_legal));
-        // V10. In a strict shard each of these has all acknowledged writes.
-        let is_rival = |r: &Report, other: &Report| {
-            let has_as_much = shard.strict || other.reach() >= r.reach();
-            let is_replica = other.process.node != shard.primary.node && !other.position.is_draining;
-            has_as_much && is_replica && self.unwell(other.process.node).is_none()
-        };
-        let is_passed_over = |r: &Report| {
-            self.unwell(r.process.node).is_some()
-                && preferred != Some(r.process.node)
-                && legal.iter().any(|other| is_rival(r, other))
-        };
-        let best = best_of(shard, legal.iter().copied().filter(|r| !is_passed_over(r)), preferred);
-        if let Some(best) = best {
-            return Some((best.process, None));
-        }
-        if let Some(best) = self.survivor(shard, reports, all_answered) {
-            return Some((best.process, Some(best.copy())));
-        }
-        // Chapter 6: the whole set is gone. With every member's answer at hand the best copy may be taken, openly.
-        let may_lose = shard.members.len() == 1
-            || self.config.promote_best_of_all
-            || topo.setting("cluster-promote-best-of-all") == Some("yes");
-        if !shard.strict || !all_answered || !may_lose {
-            return None;
-        }
-        let best = best_of(shard, reports.values().filter(is_candidate), preferred)?;
-        Some((best.process, Some(best.copy())))
-    }
-
-    /// Whether a member may be promoted without an operator's word for it.
-    fn may_stand(&self, shard: &Shard, report: &Report) -> bool {
-        let node = report.process.node;
-        if shard.strict {
-            // D6: only (node, generation) in the set.
-            return shard.contains_in_sync(node, report.position.generation) || self.mutated(Mutation::D6);
-        }
-        // D18: who has not finished a sync of this shard holds nothing of it. Its own primary always may, and a
-        // shard without slots has nothing to lose.
-        report.is_of(shard)
-            || node == shard.primary.node
-            || !self.record.topology.has_slots(shard.id)
-            || self.mutated(Mutation::D18)
-    }
-
-    /// D20: every member of a strict set has been restarted, which ends the generations that it lists. Once all of them
-    /// have answered, and each still holds what was recorded of it, the best of them goes on. So does any member where no
-    /// member holds anything at all: nothing is left to wait for.
-    fn survivor<'a>(
-        &self,
-        shard: &Shard,
-        reports: &'a BTreeMap<NodeId, Report>,
-        all_answered: bool,
-    ) -> Option<&'a Report> {
-        if !shard.strict {
-            return None;
-        }
-        let listed = shard.in_sync.iter().map(|copy| (copy, reports.get(&copy.node)));
-        let is_whole = !shard.in_sync.is_empty()
-            && listed.clone().all(|(copy, report)| {
-                report.is_some_and(|r| r.continues(copy.generation) || self.mutated(Mutation::D20))
-            });
-        if is_whole {
-            return best_of(shard, listed.filter_map(|(_, report)| report), None);
-        }
-        let is_empty = all_answered && reports.values().all(|r| r.position.epoch == Epoch(0));
-        if is_empty { best_of(shard, reports.values(), None) } else { None }
-    }
-}
-
-impl Report {
-    fn copy(&self) -> InSync {
-        InSync { node: self.process.node, generation: self.position.generation }
-    }
-    fn reach(&self) -> (Epoch, Offset) {
-        (self.position.epoch, self.position.offset)
-    }
-    /// Whether nothing is missing that was recorded in that generation.
-    fn continues(&self, generation: Generation) -> bool {
-        self.position.continues <= generation && generation <= self.position.generation
-    }
-    /// Whether the copy comes from a term of this shard: no later one than the present can have written it.
-    fn is_of(&self, shard: &Shard) -> bool {
-        self.position.epoch > Epoch(0) && self.position.epoch <= shard.epoch
-    }
-}
-
-/// Draining members last, then the operator's wish, then another process than the one whose lease ran out if it has
-/// followed the same term, then the highest (epoch, offset) (D9).
-fn best_of<'a>(
-    shard: &Shard,
-    reports: impl Iterator<Item = &'a Report> + Clone,
-    preferred: Option<NodeId>,
-) -> Option<&'a Report> {
-    let newest = reports.clone().map(|r| r.position.epoch).max()?;
-    reports.max_by_key(|r| {
-        let is_another = r.process != shard.primary && (shard.strict || r.position.epoch == newest);
-        (
-            !r.position.is_draining,
-            preferred == Some(r.process.node),
-            is_another,
-            r.position.epoch,
-            r.position.offset,
-            r.process.node == shard.primary.node,
-            std::cmp::Reverse(r.process.node),
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::topology::tests::{cluster, node, primary};
-
-    fn report(n: u8, boot: u64, epoch: u64, offset: u64) -> Report {
-        let position = Position {
-            generation: Generation(1),
-            epoch: Epoch(epoch),
-            offset: Offset(offset),
-            is_draining: false,
-            continues: Generation(1),
-        };
-        Report { process: primary(n, boot), position }
-    }
-    fn best(reports: &[Report], preferred: Option<u8>) -> u8 {
-        let shard = cluster(&[&[1, 2, 3]], &[1]).shards[0].clone();
-        best_of(&shard, reports.iter(), preferred.map(node)).unwrap().process.node.0[0]
-    }
-
-    #[test]
-    fn d9_the_highest_epoch_then_offset_wins() {
-        assert_eq!(best(&[report(2, 1, 5, 10), report(3, 1, 4, 99)], None), 2);
-        assert_eq!(best(&[report(2, 1, 5, 10), report(3, 1, 5, 11)], None), 3);
-        assert_eq!(best(&[report(2, 1, 5, 10), report(3, 1, 5, 11)], Some(2)), 2);
-    }
-
-    #[test]
-    fn the_process_that_lost_its_lease_comes_last_among_equals() {
-        assert_eq!(best(&[report(1, 1, 5, 99), report(2, 1, 5, 10)], None), 2);
-        assert_eq!(best(&[report(1, 1, 5, 99), report(2, 1, 4, 10)], None), 1);
-        assert_eq!(best(&[report(1, 2, 5, 99), report(2, 1, 5, 10)], None), 1);
-    }
-
-    #[test]
-    fn a_draining_member_is_taken_only_if_there_is_no_other() {
-        let mut leaving = report(1, 1, 5, 99);
-        leaving.position.is_draining = true;
-        assert_eq!(best(&[leaving, report(2, 1, 3, 1)], None), 2);
-        assert_eq!(best(&[leaving], None), 1);
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Leader {
     pub next_word: u64,
     pub acks: BTreeMap<NodeId, Ack>,
     pub failovers: BTreeMap<ShardId, Collecting>,
+    /// Since when a failover waits only for silent members (D20).
+    pub candidate_since: BTreeMap<ShardId, Mono>,
     /// FAILOVER FORCE and TAKEOVER, and hand-overs that are not decided yet.
     pub preferred: BTreeMap<ShardId, Preference>,
     /// Answers already given, by (asker, its life, its number), so that a repeated request is not carried out twice.
@@ -109,6 +111,7 @@ impl Leader {
             next_word: 0,
             acks: BTreeMap::new(),
             failovers: BTreeMap::new(),
+            candidate_since: BTreeMap::new(),
             preferred: BTreeMap::new(),
             answered: VecDeque::new(),
             began: now,
@@ -225,6 +228,7 @@ impl Core {
         if leader == self.record.node {
             return;
         }
+        self.relay_confirmed(leader, out);
         // A10: a vote for a value that its proposer may have abandoned.
         let dangling = self.record.accepted.as_ref().is_some_and(|(b, _)| *b < ballot);
         let wait_us = Some(self.times.wait.as_micros() as u64);
@@ -268,7 +272,8 @@ impl Core {
         let is_proposed = self.propose_failovers(now, out)
             || self.propose_replacement(now, out)
             || self.propose_request(now, out)
-            || self.propose_noop(now, out);
+            || self.propose_noop(now, out)
+            || self.propose_vote_hand_over(now, out);
         if is_proposed {
             return;
         }

@@ -4,6 +4,7 @@
 //! Invariant: the voter says how long its promise runs, and the lease is a share of that, however the two are configured (W14).
 
 use super::Role;
+use super::confirmed::OwnConfirmed;
 use crate::config::Mutation;
 use crate::core::Core;
 use crate::effect::Effect;
@@ -31,6 +32,7 @@ pub(crate) struct Tenure {
     /// Released: it never serves again in this term (W11).
     pub is_stepping: bool,
     cfg: Epoch,
+    pub confirmed: OwnConfirmed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,7 @@ impl Core {
                     // W5: grants of the former configuration count no more; the lease they gave does.
                     tenure.cfg = topo.cfg;
                     tenure.grants.clear();
+                    tenure.confirmed.repeat_at = now.mono;
                     (tenure.heard, tenure.asked) = (BTreeMap::new(), now.mono);
                     tenure.next_request = now.mono;
                 }
@@ -93,6 +96,7 @@ impl Core {
                     next_request: now.mono,
                     is_stepping: false,
                     cfg: topo.cfg,
+                    confirmed: OwnConfirmed::default(),
                 });
                 let is_whole = shard.contains_in_sync(self.record.node, self.record.generation);
                 if shard.strict && !is_whole && !self.mutated(Mutation::D6) {
@@ -125,6 +129,7 @@ impl Core {
                 let heard = Some(heard.get(&voter.node).copied().unwrap_or(asked));
                 self.send(voter.node, Message::LeaseReq { tenure: epoch, sent, heard }, out);
             }
+            self.tell_confirmed(now.mono, out);
         }
     }
 

@@ -2,6 +2,8 @@
 
 mod accept;
 mod adopt;
+mod best_copy;
+mod confirmed;
 mod failover;
 mod lead;
 mod lease;
@@ -9,6 +11,7 @@ mod prepare;
 mod replica_migration;
 mod spread;
 mod upkeep;
+mod vote_hand_over;
 mod waits;
 
 pub(crate) use lead::{Ack, Leader, Pending, QUEUE_MAX};
@@ -41,6 +44,7 @@ pub(crate) struct Vote {
     pub mask_at: Option<Mono>,
     /// Primaries that do not hear of their leases (W16).
     pub deaf: BTreeSet<NodeId>,
+    pub confirmed: confirmed::ConfirmedOffsets,
     /// Shards that no node may serve, as the leader said last, and when.
     pub unserved: (Vec<Wait>, Mono),
 }

@@ -153,7 +153,7 @@ impl Core {
             return out.push(Effect::Answer { token, result: Err(Refusal::Changed) });
         };
         // The one that has answered last is told last, so that the others do not stick to this leader when it stands.
-        others.sort_by_key(|node| leader.acks.get(node).map(|ack| ack.at));
+        others.sort_by_key(|node| (!self.is_ending(*node), leader.acks.get(node).map(|ack| ack.at)));
         let promised = Ballot { round: leader.ballot.round + 1, node: others[others.len() - 1] };
         self.step_down(now);
         others.into_iter().for_each(|node| self.send(node, Message::Nack { promised }, out));

@@ -44,13 +44,24 @@ impl Core {
     /// Nodes that could begin to vote now: they answer, with the store the topology knows, at our version.
     pub(crate) fn voter_pool(&self, now: Now) -> Vec<Voter> {
         let topo = &self.record.topology;
+        self.next_voters(now, &topo.voters, |node| self.spread.shown_by(node) == Some(topo.order()))
+    }
+
+    /// Members that are no voters, answer and are fit, in the order in which they should join `voters`.
+    pub(super) fn next_voters(
+        &self,
+        now: Now,
+        voters: &[Voter],
+        is_fit: impl Fn(NodeId) -> bool,
+    ) -> Vec<Voter> {
+        let topo = &self.record.topology;
         let unwanted = self.should_not_vote(now, topo);
         // Voters in a zone, and on a host of it.
         let (mut zones, mut hosts) = (BTreeMap::<&str, usize>::new(), BTreeMap::<(&str, &str), usize>::new());
         let host = |node: NodeId| {
             topo.member(node).map(|m| (m.address.zone.as_str(), m.address.ip.as_str())).unwrap_or_default()
         };
-        for voter in &topo.voters {
+        for voter in voters {
             *zones.entry(host(voter.node).0).or_default() += 1;
             *hosts.entry(host(voter.node)).or_default() += 1;
         }
@@ -58,13 +69,13 @@ impl Core {
             id == self.record.node
                 || (self.membership.is_online(id)
                     && self.promises.seen(id).is_some_and(|(s, _)| s == store)
-                    && self.spread.shown_by(id) == Some(topo.order()))
+                    && is_fit(id))
         };
         let mut pool: Vec<Voter> = topo
             .members
             .iter()
             .filter(|m| !topo.is_voter(m.id, m.store) && !topo.is_guest(m.id) && is_ready(m.id, m.store))
-            .filter(|m| !unwanted.contains(&m.id))
+            .filter(|m| !unwanted.contains(&m.id) && !self.is_ending(m.id))
             .map(|m| Voter { node: m.id, store: m.store })
             .collect();
         // Zones without a voter first, then hosts, and none twice before each has had its turn (P2).

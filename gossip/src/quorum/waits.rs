@@ -16,6 +16,8 @@ pub(crate) struct Waiting {
     pub wait: Wait,
     since: Mono,
     found: Mono,
+    /// W17: one node timeout after the primary's last lease request. It may have restarted, or released its lease, before.
+    declared_from: Mono,
 }
 
 impl Core {
@@ -31,7 +33,17 @@ impl Core {
         let Role::Leader(leader) = &mut self.role else { return };
         let known = leader.waits.get(&shard.id).filter(|w| w.wait.epoch == shard.epoch);
         let since = known.map_or(now.mono, |w| w.since);
-        leader.waits.insert(shard.id, Waiting { wait, since, found: now.mono });
+        let declared_from = self.promises.granted_until(shard.primary);
+        leader.waits.insert(shard.id, Waiting { wait, since, found: now.mono, declared_from });
+    }
+
+    /// The shard's primary has a lease again. Other shards need not wait until the last `Unserved` is outdated.
+    pub(super) fn end_wait(&mut self, now: Now, shard: &Shard, out: &mut Vec<Effect>) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        leader.candidate_since.remove(&shard.id);
+        if leader.waits.remove(&shard.id).is_some_and(|ended| ended.wait.epoch == shard.epoch) {
+            self.send_waits(&self.waits(now.mono), out);
+        }
     }
 
     /// A13: who is awaited lives, as others say, but this leader gets no answer: another one may. To be called when it has
@@ -60,11 +72,16 @@ impl Core {
         if now.mono < leader.next_tell || leader.waits.is_empty() {
             return;
         }
-        leader.next_tell = now.mono + period;
         let waits = self.waits(now.mono);
-        let members = self.record.topology.members.iter().map(|m| m.id);
-        for member in members.filter(|m| !waits.is_empty() && *m != self.record.node) {
-            self.send(member, Message::Unserved { waits: waits.clone() }, out);
+        if let (Role::Leader(leader), false) = (&mut self.role, waits.is_empty()) {
+            leader.next_tell = now.mono + period;
+            self.send_waits(&waits, out);
+        }
+    }
+
+    fn send_waits(&self, waits: &[Wait], out: &mut Vec<Effect>) {
+        for member in self.record.topology.members.iter().filter(|member| member.id != self.record.node) {
+            self.send(member.id, Message::Unserved { waits: waits.to_vec() }, out);
         }
     }
 
@@ -91,7 +108,8 @@ impl Core {
         };
         match &self.role {
             Role::Leader(leader) => {
-                let fresh = leader.waits.values().filter(|w| now < w.found + period);
+                let fresh =
+                    leader.waits.values().filter(|w| w.declared_from <= now && now < w.found + period);
                 fresh.map(|w| &w.wait).filter(is_open).cloned().collect()
             }
             _ => {

@@ -138,7 +138,7 @@ pub struct Shard {
     pub members: Vec<NodeId>,
     /// In-sync acknowledgements have been or may be given (D9).
     pub strict: bool,
-    /// An operator or `promote-best-of-all` put up with the loss of acknowledged writes.
+    /// A copy was promoted that may lack acknowledged writes: by TAKEOVER, or as the best that was left (D20).
     pub lossy: bool,
 }
 

@@ -173,7 +173,7 @@ pub enum Message {
         waits: Vec<Wait>,
     },
     /// How a node fares, for the leader: [`crate::care::Vitals`], and eight numbers. The first is 1 for a replica that has no copy
-    /// with which it could take over. The others mean nothing yet.
+    /// with which it could take over. The others are zero, or a confirmed offset (D24).
     Vitals {
         bits: u64,
         numbers: [u32; 8],

@@ -38,8 +38,9 @@ impl Removed {
                 continue;
             };
             let latest = Quiet { since: now, added: feed.tally.added.load(Ordering::Relaxed) };
+            let is_whole = view.is_ok && view.slots_with(proto::view::Health::Failed) == 0;
             match self.0.get_mut(&feed.id) {
-                Some(quiet) if quiet.added != latest.added || !view.is_ok => *quiet = latest,
+                Some(quiet) if quiet.added != latest.added || !is_whole => *quiet = latest,
                 Some(quiet) if now.since(quiet.since) >= POSITIONS_KEPT => {
                     _ = commit(shared, feed, Piece::Forgotten).await
                 }

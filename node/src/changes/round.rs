@@ -155,7 +155,8 @@ impl<E: Env> Couriers<E> {
         let mut connection = match kept {
             Some(connection) => connection,
             None => {
-                let target = Target::of_member(&self.shared.settings(), &view, member);
+                let target = Target::of_member(&self.shared.settings(), &view, member)
+                    .with_proof(&self.shared, member.id);
                 peer::open(&self.shared, &target, SILENCE).await.map_err(failed)?
             }
         };

@@ -2,6 +2,10 @@
 //! way; the receiver answers on it only with how many frames it has got, so that a link which swallows bytes is noticed
 //! and replaced. Frames may be lost with a link; the protocols above expect that. With `tls-cluster` links are under TLS,
 //! and both sides show certificates. Published messages have links of their own ([`super::messages`]).
+//!
+//! A node with certificates and without `tls-cluster` speaks both ways, so that the directive can change node by node.
+//!
+//! Invariant: a node with `tls-cluster` neither sends nor takes a frame without TLS.
 
 use super::messages::receive::{self, Incoming, Senders};
 use super::releases::Releases;
@@ -14,7 +18,7 @@ use gossip::topology::ClusterId;
 use gossip::wire::{self, FrameError, KIND_CONTROL, KIND_DATA};
 use proto::Mono;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +50,8 @@ pub struct Bus<E: Env> {
     /// Longest time that a frame may go without being acknowledged.
     silence: Cell<Duration>,
     links: RefCell<BTreeMap<(String, u16), mpsc::Sender<Rc<Vec<u8>>>>>,
+    /// Addresses that have taken no frame without TLS. They are forgotten when TLS fails too.
+    tls_peers: RefCell<BTreeSet<(String, u16)>>,
     inbound: mpsc::Sender<Inbound>,
     pub sent: Cell<u64>,
     pub received: Cell<u64>,
@@ -80,6 +86,7 @@ impl<E: Env> Bus<E> {
             shared,
             silence: Cell::new(silence),
             links: RefCell::default(),
+            tls_peers: RefCell::default(),
             inbound,
             sent: Cell::new(0),
             received: Cell::new(0),
@@ -133,28 +140,53 @@ impl<E: Env> Bus<E> {
 
     /// Opens a connection to the bus port of a node.
     pub async fn connect(&self, ip: &str, port: u16) -> std::io::Result<E::Stream> {
-        let is_tls = self.shared.settings().is_cluster_tls;
+        let is_tls =
+            self.shared.settings().is_cluster_tls || self.tls_peers.borrow().contains(&(ip.into(), port));
         let connect = crate::shared::connect::connect(&self.shared, "", ip, port, is_tls);
         let stream = tokio::time::timeout(self.silence.get(), connect).await?;
         stream.inspect_err(|error| tracing::debug!(to = %ip, port, %error, "cluster bus: no link"))
     }
 
+    /// Chooses between TLS and none for the next connection, when one was turned away or a handshake has failed.
+    pub(super) fn note_refused(&self, address: &(String, u16), was_plain: bool) {
+        if was_plain && self.shared.tls.load().is_some() {
+            self.tls_peers.borrow_mut().insert(address.clone());
+        } else {
+            self.tls_peers.borrow_mut().remove(address);
+        }
+    }
+
+    /// Whether a link has to end, because `tls-cluster` was turned on after it began.
+    pub(super) fn forbids(&self, is_plain: bool) -> bool {
+        is_plain && self.shared.settings().is_cluster_tls
+    }
+
     async fn run_link(self: Rc<Self>, key: (String, u16), mut frames: mpsc::Receiver<Rc<Vec<u8>>>) {
-        // What waits is stale by the time the peer is back. Closing the queue makes the next send try again.
-        let Ok(stream) = self.connect(&key.0, key.1).await else { return frames.close() };
+        let Ok(stream) = self.connect(&key.0, key.1).await else {
+            self.note_refused(&key, false);
+            // What waits is stale by the time the peer is back. Closing the queue makes the next send try again.
+            return frames.close();
+        };
+        let is_plain = !self.shared.env.is_secure(&stream);
         let (reader, writer) = tokio::io::split(stream);
-        let progress = Rc::new(Progress::default());
-        let acks = spawn_local(read_acks(reader, progress.clone()));
-        self.write_frames(&mut frames, writer, &progress).await;
+        let acked = Cell::new(0);
+        tokio::select! {
+            biased;
+            () = read_acks(reader, &acked) => {}
+            () = self.write_frames(&mut frames, writer, &acked, is_plain) => {}
+        }
         frames.close();
-        acks.abort();
+        if acked.get() == 0 {
+            self.note_refused(&key, is_plain);
+        }
     }
 
     async fn write_frames(
         &self,
         frames: &mut mpsc::Receiver<Rc<Vec<u8>>>,
         mut writer: WriteHalf<E::Stream>,
-        progress: &Progress,
+        acked: &Cell<u64>,
+        is_plain: bool,
     ) {
         let mut sent = 0u64;
         let (mut seen, mut silent_since) = (0u64, self.shared.env.now().mono);
@@ -162,10 +194,10 @@ impl<E: Env> Bus<E> {
         loop {
             let next = tokio::time::timeout(self.silence.get() / 4, frames.recv()).await;
             let now = self.shared.env.now().mono;
-            if progress.acked.get() != seen || sent == seen {
-                (seen, silent_since) = (progress.acked.get(), now);
+            if acked.get() != seen || sent == seen {
+                (seen, silent_since) = (acked.get(), now);
             }
-            if progress.is_closed.get() || sent > seen && now.since(silent_since) > self.silence.get() {
+            if self.forbids(is_plain) || sent > seen && now.since(silent_since) > self.silence.get() {
                 return;
             }
             match next {
@@ -189,7 +221,7 @@ impl<E: Env> Bus<E> {
         loop {
             match self.shared.env.accept(&listener).await {
                 Ok((socket, peer, _)) => {
-                    let Some(stream) = self.adopt(socket) else { continue };
+                    let Ok(stream) = self.shared.env.adopt(socket) else { continue };
                     let ip = peer.ip().to_canonical().to_string();
                     if self.strangers.get() >= STRANGERS_MAX {
                         self.refuse(&ip, "too many idle links");
@@ -202,14 +234,15 @@ impl<E: Env> Bus<E> {
         }
     }
 
-    /// The link as it is spoken now.
-    fn adopt(&self, socket: E::Socket) -> Option<E::Stream> {
+    /// The link with TLS if its peer begins with that.
+    async fn secure(&self, stream: E::Stream) -> Option<E::Stream> {
         let env = &self.shared.env;
-        let socket = match self.shared.settings().is_cluster_tls {
-            true => env.secure_accepted(socket, &self.shared.tls.load().as_ref()?.bus).ok()?,
-            false => socket,
-        };
-        env.adopt(socket).ok()
+        let Some(tls) = self.shared.tls.load_full() else { return Some(stream) };
+        let is_tls = tokio::time::timeout(self.silence.get(), env.begins_with_tls(&stream)).await.ok()?;
+        if !is_tls.unwrap_or(self.shared.settings().is_cluster_tls) {
+            return Some(stream);
+        }
+        env.adopt(env.secure_accepted(env.release(stream).ok()?, &tls.bus).ok()?).ok()
     }
 
     /// Tells the log of a link that was closed for what came on it, at most once a second.
@@ -231,11 +264,19 @@ impl<E: Env> Bus<E> {
     }
 
     async fn read_link(self: Rc<Self>, stream: E::Stream, from_ip: String) {
+        let mut stranger = Some(Stranger::new(&self.strangers));
+        let Some(stream) = self.secure(stream).await else { return };
+        let is_plain = !self.shared.env.is_secure(&stream);
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (mut buf, mut count) = (Vec::new(), 0u64);
-        let mut stranger = Some(Stranger::new(&self.strangers));
         let mut messages: Option<Incoming> = None;
         loop {
+            if !buf.is_empty() && self.forbids(is_plain) {
+                return self.refuse(
+                    &from_ip,
+                    "it has no TLS, and tls-cluster is on here. A node with certificates tries TLS next",
+                );
+            }
             let (before, mut taken) = (count, 0);
             loop {
                 let frame = decode_frame(&self.shared.settings(), &buf[taken..]);
@@ -322,16 +363,9 @@ fn secret(text: &str) -> Option<&[u8]> {
     (!text.is_empty()).then_some(text.as_bytes())
 }
 
-#[derive(Default)]
-struct Progress {
-    acked: Cell<u64>,
-    is_closed: Cell<bool>,
-}
-
-async fn read_acks<S: tokio::io::AsyncRead>(mut reader: ReadHalf<S>, progress: Rc<Progress>) {
+async fn read_acks<S: tokio::io::AsyncRead>(mut reader: ReadHalf<S>, acked: &Cell<u64>) {
     let mut ack = [0u8; 8];
     while reader.read_exact(&mut ack).await.is_ok() {
-        progress.acked.set(u64::from_le_bytes(ack));
+        acked.set(u64::from_le_bytes(ack));
     }
-    progress.is_closed.set(true);
 }

@@ -6,7 +6,7 @@ use super::lookup::Resolver;
 use super::messages::{receive, send::Sender};
 use super::readiness::Readiness;
 use super::record_files::RecordFiles;
-use super::recovery::{cluster_file, lock, read_record, recovered, stream_file};
+use super::recovery::{cluster_file, lock, read_record, recovered, stream_file, term_line};
 use super::roles::Roles;
 use super::slot_requests::{SlotRequests, check_keys};
 use super::state::{Answer, ControlInbox, ControlRequest, LinkInfo};
@@ -20,7 +20,7 @@ use crate::worker::shard_channels;
 use crate::{notify, sentinel};
 use gossip::topology::{Address, Topology};
 use gossip::{Config, Core, DataClass, Effect, Event, Outcome, Peer, Position, Record, Refusal, Start};
-use proto::{ClusterView, Epoch, Mono, NodeId};
+use proto::{ClusterView, Epoch, Mono, NodeId, Offset};
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -124,7 +124,11 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<
     shared.feed.turn_backlog_on();
     shared.observe.samples.count_by_slot();
     let stream_epoch = recovered.map_or(Epoch(0), |(epoch, _)| epoch);
-    let roles = Roles::new(shared.clone(), core.id(), stream_epoch);
+    if stream_epoch > Epoch(0) {
+        shared.replication.state().snapshot_term = Some(term_line(&core, stream_epoch, Offset(0)));
+    }
+    let mut roles = Roles::new(shared.clone(), core.id(), stream_epoch);
+    roles.has_recovered_copy = recovered.is_some_and(|(_, offset)| offset.0 > 0);
     let mut driver = Driver {
         sharer: Sharer::start(&shared, &bus, &core),
         messages: Sender::start(&shared, &bus, &core),
@@ -270,6 +274,7 @@ impl<E: Env> Driver<E> {
             for event in self.roles.poll(&self.core, now) {
                 self.step(event, &mut effects);
             }
+            shared.control.is_vote_leaving.store(self.core.is_vote_leaving(now), Ordering::Relaxed);
             self.carry_out(effects).await?;
             self.save_stream_epoch().await?;
             self.save_late().await?;
@@ -285,6 +290,9 @@ impl<E: Env> Driver<E> {
     async fn keep_in_sync(&mut self) -> Result<(), String> {
         let (epoch, _) = self.roles.position();
         let wants = self.roles.in_sync.round(&self.core, epoch, self.shared.env.now());
+        if let Some((term, offset)) = self.roles.in_sync.acknowledged() {
+            self.core.set_acknowledged(term, offset);
+        }
         let mut effects = Vec::new();
         for (command, answer) in wants.asks {
             self.on_request(ControlRequest::Command { command, answer }, &mut effects);
@@ -386,12 +394,19 @@ impl<E: Env> Driver<E> {
     /// CONFIG SET changes time-outs and addresses while the node runs.
     fn look_at_settings(&mut self, effects: &mut Vec<Effect>) {
         let (settings, users_epoch) = (self.shared.settings.load_full(), self.shared.users.epoch());
-        let is_cache = settings.saves_nothing();
-        self.core.set_data_policy(gossip::DataPolicy { is_cache, min_in_sync: settings.min_in_sync });
+        self.core.set_data_policy(gossip::DataPolicy {
+            is_cache: settings.saves_nothing(),
+            min_in_sync: settings.min_in_sync,
+            allows_partial_coverage: !settings.engine.cluster_require_full_coverage,
+        });
         if !Arc::ptr_eq(&settings, &self.settings) || users_epoch != self.users_epoch {
             self.bus.set_silence(silence(&settings));
             let config = passwords::complete(&self.shared, core_config(&settings));
             self.step(Event::Configured(Box::new(config)), effects);
+            if settings.is_replication_tls != self.settings.is_replication_tls {
+                // The primary has another port for that.
+                self.roles.follow(&self.core, self.core.topology());
+            }
             (self.settings, self.users_epoch) = (settings, users_epoch);
         }
     }
@@ -454,6 +469,8 @@ impl<E: Env> Driver<E> {
                     self.log_promotion(&topology);
                     // Nothing is served any more by a term that has ended, before its replies are given up.
                     self.publish_lease();
+                    // The role depends on `durability`.
+                    super::decided::directives::take_up_durability(&self.shared, &topology);
                     self.roles.adopt(&self.core, &topology);
                     if let Some(shard) =
                         topology.shard_of(self.core.id()).filter(|_| self.core.tenure().is_some())
@@ -528,8 +545,8 @@ impl<E: Env> Driver<E> {
             return Ok(());
         }
         self.saved_epoch = epoch;
-        let shard = self.core.topology().shard_of(self.core.id()).map_or(String::new(), |s| s.id.to_string());
-        let text = format!("{} {} {shard}\n", epoch.0, self.shared.feed.end().0);
+        self.shared.replication.state().snapshot_term = Some(term_line(&self.core, epoch, Offset(0)));
+        let text = term_line(&self.core, epoch, self.shared.feed.end()) + "\n";
         let (reserve, file) = (format!("{}.reserve", self.file), stream_file(&self.file));
         let path = file.clone();
         self.written(&file, move |disk| state_files::write(disk, &reserve, &path, text.as_bytes())).await

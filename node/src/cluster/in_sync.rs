@@ -39,6 +39,15 @@ fn found_again(class: Class, end: Offset, taken: Option<Offset>, synced: Offset)
     }
 }
 
+/// `None`: async.
+fn class_of(durability: Durability) -> Option<Class> {
+    match durability {
+        Durability::Async => None,
+        Durability::InSync => Some(Class::InSync),
+        Durability::InSyncFsync => Some(Class::InSyncFsync),
+    }
+}
+
 /// A request on its way: which, about whom, at which revision.
 type AskKey = (u8, NodeId, u64);
 
@@ -64,6 +73,8 @@ pub struct InSync<E: Env> {
     fed_at: Mono,
     /// Revision at which an Add was asked last: it may be decided until the revision moves (D4).
     added_at: Option<Epoch>,
+    /// When this primary last asked to end the set (D25).
+    left_set_at: Mono,
     /// Everything may leave: this node is the whole set.
     is_open: bool,
     /// The size of the set when it was last compared with `min-in-sync`; 0 outside a term.
@@ -80,20 +91,16 @@ pub struct InSync<E: Env> {
 impl<E: Env> InSync<E> {
     pub fn new(shared: Arc<Shared<E>>, me: NodeId) -> InSync<E> {
         let settings = shared.settings.load_full();
-        let class = match settings.durability {
-            Durability::Async => None,
-            Durability::InSync => Some(Class::InSync),
-            Durability::InSyncFsync => Some(Class::InSyncFsync),
-        };
         InSync {
             shared,
-            class,
+            class: class_of(settings.durability),
             lag: settings.in_sync_lag(),
             primary: None,
             follower: Follower::new(me),
             fed: BTreeMap::new(),
             fed_at: Mono(0),
             added_at: None,
+            left_set_at: Mono(0),
             is_open: false,
             copies: 0,
             asking: Arc::default(),
@@ -106,13 +113,14 @@ impl<E: Env> InSync<E> {
 
     /// A term of ours has begun or goes on; this node does not serve yet if it has begun. `former`: who served before, and has failed.
     pub fn lead(&mut self, core: &Core, former: Option<NodeId>, now: Now) {
-        let Some(class) = self.class else { return };
+        self.class = class_of(self.shared.settings().durability);
         let Some(shard) = own_shard(core).filter(|s| core.tenure() == Some((s.id, s.epoch))) else {
             return self.end();
         };
         if self.primary.as_ref().is_some_and(|p| p.shard().epoch == shard.epoch) {
             return;
         }
+        let Some(class) = self.class else { return self.end() };
         if self.primary.is_none() && !core.topology().has_slots(shard.id) {
             // Nothing can be written here; an empty node is free to join others.
             return;
@@ -151,6 +159,7 @@ impl<E: Env> InSync<E> {
     pub fn round(&mut self, core: &Core, epoch: Epoch, now: Now) -> Wants {
         let mut wants = Wants::default();
         self.round_of_follower(core, &mut wants);
+        self.follow_durability(core, now, &mut wants);
         if let Some(class) = self.class {
             if std::mem::replace(&mut self.marked, core.generation()) != core.generation() {
                 (self.high_water, self.high_water_at) = Default::default();
@@ -161,6 +170,37 @@ impl<E: Env> InSync<E> {
             self.round_of_primary(core, now, &mut wants);
         }
         wants
+    }
+
+    /// The term, and how far the in-sync set holds its stream.
+    pub(super) fn acknowledged(&self) -> Option<(Epoch, Offset)> {
+        self.primary.as_ref().map(|primary| (primary.shard().epoch, primary.acknowledged()))
+    }
+
+    /// D25: takes up a change of `durability`. Replies wait for the set until the voters have ended it.
+    fn follow_durability(&mut self, core: &Core, now: Now, wants: &mut Wants) {
+        let settings = self.shared.settings();
+        (self.class, self.lag) = (class_of(settings.durability), settings.in_sync_lag());
+        drop(settings);
+        let Some(shard) = own_shard(core).filter(|s| core.tenure() == Some((s.id, s.epoch))) else { return };
+        if let Some(primary) = &mut self.primary {
+            primary.reconfigure(self.class.unwrap_or(Class::InSync), self.lag);
+        }
+        if self.class.is_some() {
+            if self.primary.is_none() {
+                self.lead(core, None, now);
+            }
+        } else if !shard.strict {
+            if self.primary.take().is_some() {
+                self.copies = 0;
+                self.shared.state.is_short_of_copies.store(false, Ordering::Relaxed);
+                self.shared.stop_waiting_for_replicas();
+            }
+        } else if now.mono >= self.left_set_at + RETRY {
+            self.left_set_at = now.mono;
+            let leave = Ask::Drop { rev: shard.rev, node: core.id(), generation: core.generation() };
+            self.ask(core, shard, leave, wants);
+        }
     }
 
     /// D10: a copy that the primary cannot continue is given up once the in-sync set does not need it.
@@ -180,7 +220,8 @@ impl<E: Env> InSync<E> {
     fn raise_high_water(&mut self, class: Class, epoch: Epoch, now: Now, wants: &mut Wants) {
         let state = &self.shared.state;
         let every = if class == Class::InSyncFsync { HIGH_WATER_EVERY } else { HELD_EVERY };
-        let is_due = now.mono >= self.high_water_at + every;
+        // A node that saves nothing finds nothing again, and a slow disk would only stall its replies.
+        let is_due = now.mono >= self.high_water_at + every && !self.shared.settings().saves_nothing();
         let has_log = self.shared.settings().appendonly;
         let taken = has_log.then(|| Offset(state.log_taken.load(Ordering::Acquire)));
         let synced = Offset(state.log_synced.load(Ordering::Acquire));
@@ -216,7 +257,7 @@ impl<E: Env> InSync<E> {
         let replicas: Vec<_> =
             replicas.into_iter().filter(|r| r.is_online && r.tenure == Some(shard.epoch)).collect();
         let is_heard = replicas.iter().any(|r| r.node.is_some() && now.mono < r.acked_at + self.lag);
-        if self.is_open && is_heard {
+        if self.is_open && (is_heard || !shard.strict) {
             self.shut();
         }
         // After the acknowledgements were looked at: no replica acknowledges what is not there.

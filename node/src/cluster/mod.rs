@@ -39,5 +39,5 @@ pub fn removed_text(topology: &gossip::Topology) -> String {
 pub use decided::directives as settings;
 
 pub use control_loop::run;
-pub(crate) use recovery::{has_cluster_file, take_up_directives, was_replica};
+pub(crate) use recovery::{has_cluster_file, last_primary, take_up_directives, was_replica};
 pub use state::{Answer, ControlHandle, ControlInbox, ControlRequest, ControlStatus, LinkInfo};

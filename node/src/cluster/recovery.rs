@@ -2,6 +2,7 @@
 
 use super::record_files::RecordFiles;
 use crate::env::Env;
+use crate::replica::Target;
 use crate::shared::Shared;
 use gossip::Record;
 use gossip::record::RecordError;
@@ -58,11 +59,25 @@ pub(crate) async fn has_cluster_file<E: Env>(shared: &Shared<E>) -> Result<bool,
     Ok(read_record(shared, &disk, &file, &Arc::new(Mutex::new(RecordFiles::new(&file)))).await?.is_some())
 }
 
-/// Puts the directives about data in force that the cluster had decided when this node ended. A file that cannot be read is told of later.
-pub(crate) async fn take_up_directives<E: Env>(shared: &Shared<E>) {
+/// The record, before the control loop reads it. That also reports a file that cannot be read.
+async fn last_record<E: Env>(shared: &Shared<E>) -> Option<Record> {
     let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
     let bytes = shared.env.blocking(move || RecordFiles::new(&file).read(&*disk)).await;
-    if let Some(record) = bytes.ok().flatten().and_then(|bytes| Record::decode(&bytes).ok()) {
+    Record::decode(&bytes.ok()??).ok()
+}
+
+/// The address of the primary that this node followed when it ended.
+pub(crate) async fn last_primary<E: Env>(shared: &Shared<E>) -> Option<Target> {
+    let record = last_record(shared).await?;
+    let shard = record.topology.shard_of(record.node).filter(|shard| shard.primary.node != record.node)?;
+    let address = &record.topology.member(shard.primary.node)?.address;
+    let port = address.port_for(shared.settings().is_replication_tls);
+    Some(Target { host: address.ip.clone(), port, node: None, generation: 0, tenure: Epoch(0) })
+}
+
+/// Puts the directives about data in force that the cluster had decided when this node ended.
+pub(crate) async fn take_up_directives<E: Env>(shared: &Shared<E>) {
+    if let Some(record) = last_record(shared).await {
         super::decided::directives::take_up_before_loading(shared, &record.topology);
     }
 }
@@ -108,8 +123,14 @@ pub(super) fn stream_file(cluster_file: &str) -> String {
     format!("{cluster_file}.stream")
 }
 
+/// The line of the [`stream_file`], and with offset 0 that of a snapshot.
+pub(super) fn term_line(core: &gossip::Core, epoch: Epoch, began: Offset) -> String {
+    let shard = core.topology().shard_of(core.id()).map_or(String::new(), |shard| shard.id.to_string());
+    format!("{} {} {shard}", epoch.0, began.0)
+}
+
 /// How far the recovered copy reaches. A copy that is shorter than where its last epoch began is of an older one, which
-/// is not known any more; one of another shard is none of ours (D18).
+/// is not known any more, and has only its offset. One of another shard has neither (D18).
 pub(super) async fn recovered<E: Env>(
     shared: &Shared<E>,
     disk: &Arc<dyn Disk>,
@@ -123,13 +144,18 @@ pub(super) async fn recovered<E: Env>(
         .blocking(move || disk.exists(&path).and_then(|is| is.then(|| disk.read(&path)).transpose()));
     let text = text.await.map_err(|e| format!("Can't read {}: {e}", stream_file(file)))?;
     let text = text.map(|t| String::from_utf8_lossy(&t).into_owned()).unwrap_or_default();
+    // A snapshot may be much older than that file, and even of another shard.
+    let text = shared.replication.state().snapshot_term.clone().unwrap_or(text);
     let mut words = text.split_whitespace();
     let numbers = (words.next().map(str::parse::<u64>), words.next().map(str::parse::<u64>));
     // Earlier releases wrote no shard.
     let is_ours = words.next().is_none_or(|shard| Some(shard) == own_shard);
-    let epoch = match numbers {
-        (Some(Ok(epoch)), Some(Ok(began))) if offset.0 >= began && is_ours => Epoch(epoch),
-        _ => Epoch(0),
-    };
-    Ok(Some((epoch, offset)))
+    Ok(match numbers {
+        (Some(Ok(epoch @ 1..)), Some(Ok(began))) if is_ours => {
+            Some((Epoch(if offset.0 >= began { epoch } else { 0 }), offset))
+        }
+        // The data were copied here without that file.
+        (None, _) => Some((Epoch(0), offset)),
+        _ => Some(Default::default()),
+    })
 }

@@ -39,6 +39,8 @@ pub struct Roles<E: Env> {
     followed: Option<(NodeId, Epoch)>,
     /// Epoch of the stream that our copy comes from; 0: it is not known to be whole.
     stream_epoch: Epoch,
+    /// The files from which this node has started hold data of its shard, even if their epoch is not known.
+    pub(super) has_recovered_copy: bool,
     /// The shard that this node belonged to last.
     shard: Option<ShardId>,
     paused: RefCell<Vec<SlotRange>>,
@@ -56,6 +58,7 @@ impl<E: Env> Roles<E> {
             shared,
             followed: None,
             stream_epoch,
+            has_recovered_copy: false,
             shard: None,
             paused: RefCell::default(),
             draining: None,
@@ -72,7 +75,7 @@ impl<E: Env> Roles<E> {
         };
         if self.shard.replace(shard.id).is_some_and(|was| was != shard.id) {
             // D18: what is held here is nothing of this shard, until a sync has finished.
-            self.stream_epoch = Epoch(0);
+            (self.stream_epoch, self.has_recovered_copy) = (Epoch(0), false);
         }
         if shard.primary.node == core.id() {
             let was_replica = self.followed.is_some() && core.tenure().is_some();
@@ -163,8 +166,9 @@ impl<E: Env> Roles<E> {
             Some((_, epoch)) if is_synced => epoch,
             _ => self.stream_epoch,
         };
-        if !self.shared.replication.has_history() {
-            // In the middle of a full sync there is nothing that could be served.
+        let has_never_synced = epoch == Epoch(0) && !self.has_recovered_copy;
+        if has_never_synced || !self.shared.replication.has_history() {
+            // Until a full sync has ended there is nothing that could be served.
             return (Epoch(0), Offset(0));
         }
         (epoch, self.shared.feed.end())

@@ -56,6 +56,8 @@ pub struct ControlHandle {
     pub link_count: Arc<AtomicUsize>,
     /// The file with the topology is behind its log.
     pub is_file_late: AtomicBool,
+    /// This node shuts down, and another is about to get its vote (A18).
+    pub(crate) is_vote_leaving: AtomicBool,
     pub(super) status: Mutex<ControlStatus>,
     history: Mutex<History>,
     pub(crate) outbox: Outbox,
@@ -72,6 +74,7 @@ impl ControlHandle {
             is_cluster,
             link_count: Arc::default(),
             is_file_late: AtomicBool::new(false),
+            is_vote_leaving: AtomicBool::new(false),
             status: Mutex::new(ControlStatus {
                 unready: Some("This node is starting".into()),
                 ..ControlStatus::default()

@@ -124,7 +124,7 @@ fn auth<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn authenticate<E: Env>(cx: &mut HostCx<E>, user: &[u8], password: &[u8]) -> Result<(), Error> {
     // Before the user is looked up: a change after this is seen with the next batch.
     let epoch = cx.shared().users.epoch();
-    let Some(user) = cx.shared().users.authenticate(user, password) else {
+    let Some(user) = crate::peer::node_login::authenticate(cx.shared(), user, password)? else {
         let context = if cx.session.in_multi() { Context::Multi } else { Context::Toplevel };
         cx.host.log_denied(Reason::Auth, context, cx.args[0], user);
         return Err(Error::text("WRONGPASS invalid username-password pair or user is disabled."));

@@ -62,6 +62,7 @@ pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'sta
         () if shared.regions.data.is_ledger_full.load(std::sync::atomic::Ordering::Relaxed) => {
             ("writes", "the changes kept for an unreachable region exceed region-ledger-max")
         }
+        () if shared.pause.holds_writes(shared.env.now().mono) => ("writes", "CLIENT PAUSE holds them"),
         () if is_full(shared) => ("writes", IS_FULL),
         () => return None,
     })

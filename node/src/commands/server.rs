@@ -260,7 +260,7 @@ fn check_bus_port_stays(now: &NodeSettings, next: &NodeSettings) -> Result<(), E
     }
     Err(Error::err(&format!(
         "CONFIG SET failed (possibly related to argument 'tls-cluster') - would change the port of the cluster bus. \
-         Set it in the configuration file together with cluster-port {}, and restart all nodes",
+         Set it in the configuration file together with cluster-port {}, and restart the node",
         now.cluster_port
     )))
 }
@@ -327,11 +327,9 @@ fn checked<E: Env>(cx: &HostCx<E>, config: &Config) -> Result<(Pairs, Config), E
         pairs.push((directive.name, words));
     }
     pairs.iter().try_for_each(|(name, _)| super::changes::admit(cx, name, &next))?;
-    if cx.shared().settings().is_cluster && pairs.iter().any(|(name, _)| *name == "appendonly") {
-        crate::config::NodeSettings::from(&next).check_durability().map_err(|why| {
-            Error::err(&format!("CONFIG SET failed (possibly related to argument 'appendonly') - {why}"))
-        })?;
-    }
+    // Tools set all that CONFIG GET has shown. That must not take `durability` away from the configuration files.
+    pairs.retain(|(name, _)| *name != "durability" || next.get(name) != config.get(name));
+    pairs.iter().try_for_each(|(name, _)| cluster::settings::check_durability(cx, name, &next))?;
     Ok((pairs, next))
 }
 

@@ -1427,13 +1427,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Only values that free at least so many bytes of memory move to cold-dir.",
     ),
-    d(
+    cluster_wide(d(
         "durability",
         Enum(&["async", "in-sync", "in-sync-fsync"]),
         "async",
-        Repeatable,
+        Any,
         "When a write is acknowledged: at once, when all in-sync replicas have it (synchronous replication), or when they have it on disk.",
-    ),
+    )),
     cluster_wide(d(
         "heal",
         Enum(&["no", "advise", "yes"]),

@@ -153,6 +153,11 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn secure_accepted(&self, _socket: Self::Socket, _with: &Acceptor) -> io::Result<Self::Socket> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Waits for the first byte of an accepted connection, without taking it. True: it begins a TLS handshake. `None`: not known.
+    #[doc(hidden)]
+    fn begins_with_tls(&self, _stream: &Self::Stream) -> impl Future<Output = Option<bool>> {
+        std::future::ready(None)
+    }
     /// Puts TLS on a connection of ours; on return the handshake is over.
     fn secure_connected(
         &self,
@@ -560,6 +565,14 @@ impl Env for Real {
 
     fn secure_accepted(&self, socket: Socket, with: &Acceptor) -> io::Result<Socket> {
         socket.secure(with)
+    }
+
+    async fn begins_with_tls(&self, stream: &Stream) -> Option<bool> {
+        /// RFC 8446, 5.1: the type of a record.
+        const HANDSHAKE: u8 = 22;
+        let (Stream::Tcp(stream), mut first) = (stream, [0]) else { return None };
+        stream.peek(&mut first).await.ok()?;
+        Some(first == [HANDSHAKE])
     }
 
     async fn secure_connected(&self, stream: Stream, with: &Connector, host: &str) -> io::Result<Stream> {

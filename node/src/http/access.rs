@@ -27,7 +27,8 @@ pub fn admit<E: Env, B>(
     request: &Request<B>,
     is_probe: bool,
 ) -> Result<(), Page> {
-    if shared.is_protected_from(origin.peer) {
+    // /live tells no more than the open port does. /ready stays refused, since clients from there are too.
+    if shared.is_protected_from(origin.peer) && request.uri().path() != "/live" {
         return Err(Page::sentence(
             StatusCode::FORBIDDEN,
             "Protected mode is on: give the default user a password, or set protected-mode to no.",

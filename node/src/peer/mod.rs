@@ -7,6 +7,7 @@
 
 pub mod compression;
 pub mod connection;
+pub(crate) mod node_login;
 pub(crate) mod older;
 mod open;
 pub mod pool;

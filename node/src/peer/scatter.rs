@@ -101,7 +101,8 @@ async fn ask_nodes_in<E: Env, T>(
 ) -> Result<Vec<T>, Failure> {
     let (links, settings) = (shared.search_links.take(), shared.settings.load_full());
     let ask = |node: &NodeView| {
-        let target = Target::of_member(&settings, view, node).with_node_login(&settings);
+        let target =
+            Target::of_member(&settings, view, node).with_node_login(&settings).with_proof(shared, node.id);
         spawn_local(exchange(
             shared.clone(),
             links.clone(),

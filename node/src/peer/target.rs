@@ -58,7 +58,7 @@ impl Target {
 }
 
 /// A server whose default user has no password accepts a login only if it names that user.
-fn node_user(settings: &NodeSettings) -> &str {
+pub(super) fn node_user(settings: &NodeSettings) -> &str {
     if settings.masteruser.is_empty() { "default" } else { &settings.masteruser }
 }
 

@@ -73,8 +73,12 @@ async fn until_known<E: Env>(
     silence: Duration,
 ) -> Result<(), LinkEnd> {
     let settings = shared.settings.load_full();
-    let mut connection =
-        open(shared, &Target::of_member(&settings, view, node).with_node_login(&settings), silence).await?;
+    let mut connection = open(
+        shared,
+        &Target::of_member(&settings, view, node).with_node_login(&settings).with_proof(shared, node.id),
+        silence,
+    )
+    .await?;
     loop {
         connection.command(&[b"CLUSTER", b"INFO"]).await?;
         let info = connection.reply().await?;

@@ -28,6 +28,9 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Commands of the log that several threads share at a time. Choice: a millisecond of work.
 const SHARED_UNITS_MAX: usize = 4096;
 
+/// The auxiliary field with the term and shard of a snapshot's data. A failover compares copies by it (D20).
+pub(super) const TERM_AUX: &[u8] = b"shoal-term";
+
 /// What an RDB file brought.
 #[derive(Clone, Debug, Default)]
 pub struct Loaded {
@@ -389,6 +392,12 @@ impl Into {
                 self.is_of_own_store =
                     thin_base::identity(shared).is_some_and(|own| own.to_string().as_bytes() == value);
             }
+            Event::Aux(name, value) if name == TERM_AUX => {
+                // Once the cluster runs, its control loop says the term.
+                if shared.settings().is_cluster && shared.view.load().is_none() {
+                    shared.replication.state().snapshot_term = String::from_utf8(value.to_vec()).ok();
+                }
+            }
             Event::Aux(name, value) => take_aux(&mut self.loaded, &name, &value),
             Event::EmptyKey(key) => {
                 self.left_out += 1;
@@ -527,6 +536,7 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
             note(shared, &loaded);
             if let (Some(replid), Some(offset), false) = (loaded.replid, loaded.offset, loaded.is_log_base) {
                 shared.replication.recover(&shared.feed, replid, Offset(offset));
+                shared.replication.set_recovered(Epoch(0), Offset(offset));
                 shared.state.stream_db.store(loaded.stream_db.unwrap_or(0).into(), Ordering::Relaxed);
             }
             tracing::info!("DB loaded from disk: {:.3} seconds", seconds());
@@ -670,6 +680,8 @@ pub fn reload_log<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
 /// The increments are the feed's bytes from the base's offset on, so that their lengths say how far our copy reaches.
 /// The cluster compares that when it chooses a primary.
 fn recover_offset<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles, base: Option<u64>) {
+    // The base may be the file of a full sync, and the increments go beyond its term.
+    shared.replication.state().snapshot_term = None;
     let disk = shared.env.disk();
     let length = |name: &str| disk.len(&format!("{}/{name}", files.dir())).unwrap_or(0);
     let Some(base) = base else { return };

@@ -427,6 +427,8 @@ impl<E: Env> Persist<E> {
         /// For the control loop to answer, and for its messages to leave.
         const PATIENCE: Duration = Duration::from_millis(200);
         const SENDING: Duration = Duration::from_millis(20);
+        /// A18. Choice: some heartbeats of the leader. One of an older release moves no vote.
+        const VOTE_PATIENCE: Duration = Duration::from_secs(1);
         if self.shared.view.load().is_none() {
             return;
         }
@@ -436,6 +438,13 @@ impl<E: Env> Persist<E> {
             tracing::info!("Another voter leads from now on.");
         }
         self.hear(asked, SENDING).await;
+        let deadline = self.shared.env.now().mono + VOTE_PATIENCE;
+        while !asked.how.is_now && self.shared.control.is_vote_leaving.load(Ordering::Relaxed) {
+            if self.shared.env.now().mono >= deadline {
+                return tracing::info!("No other node has taken this node's vote yet.");
+            }
+            self.hear(asked, LOOK).await;
+        }
     }
 
     /// Releases that know no log of the topology read the file alone.

@@ -436,6 +436,10 @@ impl File {
             aux.push((b"repl-id", replid.into_bytes()));
             aux.push((b"repl-offset", text(start.offset.0)));
         }
+        if let Some(term) = shared.replication.state().snapshot_term.clone().filter(|_| !request.is_log_base)
+        {
+            aux.push((load::TERM_AUX, term.into_bytes()));
+        }
         aux.push((b"aof-base", text(request.is_log_base as u64)));
         if request.is_log_base
             && let Some(identity) = thin_base::identity(shared)

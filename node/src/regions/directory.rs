@@ -111,7 +111,10 @@ pub async fn open_own<E: Env>(
     for node in
         view.nodes.iter().filter(|node| node.id != view.myself && (!only_primaries || node.serves_slots()))
     {
-        let (target, name) = (Target::of_member(&shared.settings(), &view, node), node.client_address());
+        let (target, name) = (
+            Target::of_member(&shared.settings(), &view, node).with_proof(shared, node.id),
+            node.client_address(),
+        );
         let connection =
             peer::open(shared, &target, SILENCE).await.map_err(|end| format!("{name}: {end}"))?;
         all.push((name, connection));

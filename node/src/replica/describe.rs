@@ -91,8 +91,8 @@ impl ReplicationState {
         let mut lines = Vec::new();
         let mut line =
             |name: &str, value: &dyn std::fmt::Display| lines.push((name.into(), value.to_string()));
-        line("role", &if state.is_following { "slave" } else { "master" });
-        if state.is_following {
+        line("role", &if state.is_shown_as_replica() { "slave" } else { "master" });
+        if state.is_shown_as_replica() {
             describe_link(&state, shared, now.mono, &mut line);
         }
         line("connected_slaves", &state.replicas.len());
@@ -143,7 +143,7 @@ impl ReplicationState {
     /// The reply of ROLE.
     pub fn write_role<E: Env>(&self, shared: &Shared<E>, out: &mut Reply) {
         let state = self.state();
-        if state.is_following {
+        if state.is_shown_as_replica() {
             out.array(5);
             out.bulk(b"slave");
             let (host, port) = state.target.as_ref().map_or(("", 0), |t| (t.host.as_str(), t.port));
@@ -166,6 +166,13 @@ impl ReplicationState {
             let acked = state.acks.get(*id).map_or(Offset(0), |a| a.offset);
             out.bulk(acked.to_string().as_bytes());
         }
+    }
+}
+
+impl State {
+    /// A node that starts as a replica has its target while it loads, and follows it afterwards.
+    fn is_shown_as_replica(&self) -> bool {
+        self.is_following || self.target.is_some()
     }
 }
 

@@ -13,6 +13,7 @@ use crate::config::Durability;
 use crate::env::Env;
 use crate::peer::{self, Connection, LinkEnd};
 use crate::shared::Shared;
+use proto::view::NodeView;
 use proto::{FeatureLevel, Offset, ReplId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,7 +41,7 @@ pub async fn run<E: Env>(shared: &Arc<Shared<E>>) {
     loop {
         let (number, target) = {
             let state = shared.replication.state();
-            (shared.replication.link_number(), state.target.clone())
+            (shared.replication.link_number(), state.target.clone().filter(|_| state.is_following))
         };
         let Some(target) = target else {
             shared.replication.target_changed.notified().await;
@@ -142,7 +143,13 @@ async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Targ
 
 fn server<E: Env>(shared: &Shared<E>, target: &Target) -> peer::Target {
     let from = shared.config().get("bind-source-addr").to_string();
-    peer::Target { from, ..peer::Target::of_primary(&shared.settings(), &target.host, target.port) }
+    let server =
+        peer::Target { from, ..peer::Target::of_primary(&shared.settings(), &target.host, target.port) };
+    let Some(view) = shared.view.load_full() else { return server };
+    // After a failover the link may begin before the view names the new primary.
+    let is_there = |node: &NodeView| node.ip == server.host && node.client_port(server.is_tls) == server.port;
+    let primary = view.nodes.iter().max_by_key(|node| (is_there(node), node.id == view.my_primary()));
+    server.with_proof(shared, primary.map_or(view.myself, |node| node.id))
 }
 
 pub(super) async fn connect<E: Env>(
@@ -355,12 +362,6 @@ async fn stream_from<E: Env>(
     shared: &Arc<Shared<E>>,
     wire: &mut Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
-    let settings = shared.settings.load_full();
-    let is_prompt = settings.durability != Durability::Async;
-    let ack_every = match is_prompt {
-        true => settings.in_sync_lag() / 4,
-        false => ACK_EVERY,
-    };
     let (mut ack_due, mut is_asked) = (shared.env.now().mono, false);
     // The primary asked, and this much was not yet on our disk.
     let mut unsynced: Option<Offset> = None;
@@ -373,7 +374,9 @@ async fn stream_from<E: Env>(
     let mut heard = shared.env.now().mono;
     loop {
         let now = shared.env.now().mono;
+        let is_prompt = shared.settings().durability != Durability::Async;
         if std::mem::take(&mut is_asked) || now >= ack_due {
+            let ack_every = if is_prompt { shared.settings().in_sync_lag() / 4 } else { ACK_EVERY };
             acknowledge(shared, wire).await?;
             ack_due = shared.env.now().mono + ack_every;
         }

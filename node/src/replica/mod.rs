@@ -53,18 +53,38 @@ pub fn start<E: Env>(shared: &Arc<Shared<E>>) {
         shared.feed.turn_backlog_on();
         return;
     }
-    let words = shared.config().get("replicaof").to_string();
-    if let Some((host, port)) = words.split_once(' ')
-        && let Ok(port) = port.trim().parse()
-    {
+    if let Some(target) = configured_primary(shared) {
         {
             // Redis 7.0: what comes from a snapshot may be gone on from; a history of our own is shared by none.
             let mut state = shared.replication.state();
             state.has_history = state.is_history_loaded;
         }
-        follow(shared, Some(Target { host: host.into(), port, node: None, generation: 0, tenure: Epoch(0) }));
+        follow(shared, Some(target));
     } else {
+        // REPLICAOF NO ONE may have come meanwhile.
+        show_primary_while_loading(shared, None);
         lead(shared);
+    }
+}
+
+/// The value of `replicaof`.
+pub(crate) fn configured_primary<E: Env>(shared: &Shared<E>) -> Option<Target> {
+    let config = shared.config();
+    let (host, port) = config.get("replicaof").split_once(' ')?;
+    Some(Target {
+        host: host.into(),
+        port: port.trim().parse().ok()?,
+        node: None,
+        generation: 0,
+        tenure: Epoch(0),
+    })
+}
+
+/// Has INFO and ROLE name this primary until the node follows it. Balancers look for `role:master`.
+pub(crate) fn show_primary_while_loading<E: Env>(shared: &Shared<E>, primary: Option<Target>) {
+    let mut state = shared.replication.state();
+    if !state.is_following {
+        state.target = primary;
     }
 }
 

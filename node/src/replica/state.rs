@@ -67,6 +67,8 @@ pub struct State {
     pub(super) is_history_loaded: bool,
     /// Epoch and offset that the node's data files ended with.
     pub(super) recovered: Option<(Epoch, Offset)>,
+    /// In a cluster: the term and shard of the data, as snapshots name them. At first that of the snapshot that was loaded.
+    pub(crate) snapshot_term: Option<String>,
     pub info: ReplInfo,
     pub acks: Acks,
     /// By client id: those that sent PSYNC or SYNC.
@@ -180,6 +182,7 @@ impl ReplicationState {
             has_synced: false,
             is_history_loaded: false,
             recovered: None,
+            snapshot_term: None,
             info: ReplInfo::default(),
             acks: Acks::default(),
             diverged: BTreeMap::new(),

@@ -264,7 +264,7 @@ async fn restore<E: Env>(
 
 async fn send<E: Env>(shared: &Shared<E>, parts: Vec<Fetched>, makes_indexes: bool) -> io::Result<()> {
     let view = shared.view.load_full().expect("the node has a shard");
-    let target = Target::of_member(&shared.settings(), &view, view.me());
+    let target = Target::of_member(&shared.settings(), &view, view.me()).with_proof(shared, view.myself);
     let connection =
         peer::open(shared, &target, PATIENCE).await.map_err(|end| io::Error::other(end.to_string()))?;
     let mut link = Link { connection, commands: Vec::new(), count: 0, db: 0 };

@@ -497,7 +497,7 @@ pub(super) fn target_of<E: Env>(shared: &Shared<E>, id: NodeId) -> io::Result<Ta
     let node = view.as_ref().and_then(|view| view.node(&id)).ok_or(io::ErrorKind::NotFound)?;
     // A node that has met no other does not know its address.
     let host = if node.ip.is_empty() { peer::target::own_host(&settings) } else { &node.ip };
-    Ok(Target::of_node(&settings, host, |is_tls| node.client_port(is_tls)))
+    Ok(Target::of_node(&settings, host, |is_tls| node.client_port(is_tls)).with_proof(shared, id))
 }
 
 /// Connects to a node, logs in as links of replication do, and greets it. Fails if another server has taken the node's address.

@@ -143,7 +143,7 @@ impl<E: Env> Shared<E> {
     }
 
     /// A term begins whose set holds nothing for certain yet: nothing is allowed to leave, not even what is read of
-    /// earlier terms (D13). The caller knows that this node does not serve.
+    /// earlier terms (D13). So it is when synchronous replication begins within a term.
     pub fn hold_all(&self) {
         let mut gates = self.gates();
         gates[reply_condition::IN_SYNC] = Some(0);
@@ -156,6 +156,10 @@ impl<E: Env> Shared<E> {
     /// its outcome is not known. The caller knows that this node does not serve.
     pub fn end_term(&self) {
         self.void_held_replies();
+        self.stop_waiting_for_replicas();
+    }
+
+    pub(crate) fn stop_waiting_for_replicas(&self) {
         self.state.is_read_gated.store(false, Ordering::SeqCst);
         self.allow(reply_condition::IN_SYNC, None);
     }

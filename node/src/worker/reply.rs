@@ -5,11 +5,12 @@ use super::connection::{Connection, Phase};
 use super::run::GroupResult;
 use super::staging::AFTER_BATCH;
 use super::{Core, LONG_REPLY_BYTES, Worker};
-use crate::config::NodeSettings;
+use crate::config::{NodeSettings, OutputLimit};
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
 use crate::shared::held_replies::{Ending, Shown};
 use crate::shared::tallies::Tally;
+use engine::execute::session::Face;
 use proto::Now;
 use proto::resp::Reply;
 use std::rc::Rc;
@@ -124,8 +125,7 @@ impl<E: Env> Worker<E> {
         bytes: usize,
         settings: &NodeSettings,
     ) -> bool {
-        let class = if connection.session.borrow().is_subscribed() { 2 } else { 0 };
-        let hard_bytes = settings.output_limits[class].hard_bytes;
+        let hard_bytes = output_limit(&connection.session.borrow(), settings).hard_bytes;
         let is_too_long = hard_bytes > 0 && (connection.output_bytes() + bytes) as u64 > hard_bytes;
         if is_too_long {
             self.shared.counters.tallies.add(Tally::OutputLimitClosed, 1);
@@ -142,8 +142,7 @@ impl<E: Env> Worker<E> {
         if connection.output_bytes() == 0 {
             return;
         }
-        let class = if connection.session.borrow().is_subscribed() { 2 } else { 0 };
-        if connection.is_over_limit(settings.output_limits[class], now.mono.as_ms()) {
+        if connection.is_over_limit(output_limit(&connection.session.borrow(), settings), now.mono.as_ms()) {
             self.shared.counters.tallies.add(Tally::OutputLimitClosed, u64::from(!connection.is_closed()));
             tracing::warn!(
                 client = connection.id,
@@ -188,5 +187,14 @@ impl<E: Env> Worker<E> {
         client.shared_bytes.store(connection.shared_bytes(), Ordering::Relaxed);
         self.shared.clients.count_bytes(client);
         self.shared.evict_clients();
+    }
+}
+
+/// A router's link carries the replies of many clients. The router applies the limit to each of them.
+fn output_limit(session: &engine::Session, settings: &NodeSettings) -> OutputLimit {
+    match session.is_subscribed() {
+        true => settings.output_limits[2],
+        false if session.face == Face::Hop => OutputLimit::default(),
+        false => settings.output_limits[0],
     }
 }

@@ -130,6 +130,11 @@ impl Primary {
     pub fn is_dirty(&self, written: Offset) -> bool {
         self.settings.class != Class::Async && written > self.acknowledged
     }
+    /// Goes on with other settings. Requests that may still be decided keep counting (D4).
+    #[doc(hidden)]
+    pub fn reconfigure(&mut self, class: Class, lag: Duration) {
+        (self.settings.class, self.settings.lag) = (class, lag);
+    }
     pub fn shard(&self) -> &ShardState {
         &self.shard
     }

@@ -230,7 +230,6 @@ fn candidate_dies_after_report() {
         let heir = (1..3).find(|i| w.core(*i).tenure().is_some()).unwrap();
         w.crash_now(heir);
         w.start(0);
-        w.start(heir);
         w.pass(2500);
         (0..3).any(|i| w.leased(i))
     };

@@ -5,11 +5,10 @@ use super::plan::Plan;
 use super::world::World;
 use gossip::topology::PROMISE_SETTING;
 use gossip::{Command, DataClass, Event, FailoverMode, Message, Mutation, Position, Request};
-use proto::{Epoch, Offset};
 
 impl World {
     /// Its copy has followed its primary until now.
-    fn follow(&mut self, i: usize) {
+    pub(super) fn follow(&mut self, i: usize) {
         let now = self.nodes[i].clock(self.now).mono;
         self.feed(i, Event::Followed(now));
     }
@@ -194,67 +193,6 @@ fn one_way_firewalls_leave_nobody_without_service() {
         w.pass(3000);
         assert!(w.leased(1 - served), "{from} is not heard by {to}, and {served} is dead");
     }
-}
-
-/// A set that acknowledges from memory, of which a mark is on record.
-fn strict_shard(mutation: Option<Mutation>) -> World {
-    let plan = Plan { data_class: DataClass::Memory, ..Plan::quiet(&[&[0, 1]], 5, &[2, 3, 4]) };
-    let mut w = world(&plan, mutation);
-    let shard = w.core(0).topology().shards[0].clone();
-    let (by, generation) = (w.nodes[0].id, w.core(0).generation());
-    w.command(0, Command::Decide(Request::Strict { shard: shard.id, rev: shard.rev, by, generation }));
-    w.pass_until("the set counts", |w| w.core(0).topology().shards[0].strict);
-    let rev = w.core(0).topology().shards[0].rev;
-    let (node, generation) = (w.nodes[1].id, w.core(1).generation());
-    w.command(0, Command::Decide(Request::Add { shard: shard.id, rev, by, node, generation }));
-    w.pass_until("both are in it", |w| w.core(1).topology().shards[0].in_sync.len() == 2);
-    for i in [0, 1] {
-        w.feed(i, Event::HighWater { epoch: Epoch(1), offset: Offset(100) });
-    }
-    w.pass(10);
-    w
-}
-fn restart_all(w: &mut World, ends: [u64; 2], order: [usize; 2]) {
-    for i in [0, 1] {
-        w.crash(i);
-        w.nodes[i].position = Position { epoch: Epoch(1), offset: Offset(ends[i]), ..Position::default() };
-    }
-    w.pass(500);
-    for i in order {
-        w.start(i);
-        w.pass(700);
-    }
-}
-
-/// D20: both copies were stopped and started; each still has what was recorded of it.
-#[test]
-fn a_set_that_was_restarted_is_served_by_its_best_copy() {
-    for order in [[0, 1], [1, 0]] {
-        let mut w = strict_shard(None);
-        restart_all(&mut w, [110, 120], order);
-        assert!(w.leased(1) && !w.leased(0), "started in the order {order:?}");
-        // And again, by when the set is the copy that served.
-        restart_all(&mut w, [130, 120], order);
-        assert!(w.leased(1) && !w.leased(0), "started in the order {order:?}");
-    }
-}
-
-/// D20: nobody serves a log that ends before its mark, unless an operator says so.
-#[test]
-fn a_set_that_lost_its_logs_waits_for_an_operator() {
-    let tell = |mutation| {
-        let mut w = strict_shard(mutation);
-        restart_all(&mut w, [50, 60], [0, 1]);
-        let is_taken = w.leased(0) || w.leased(1);
-        if !is_taken {
-            assert_eq!(w.waits(2)[0].refused, [w.nodes[0].id, w.nodes[1].id]);
-            w.command(1, Command::Failover(FailoverMode::Takeover));
-            w.pass(400);
-            assert!(w.leased(1) && w.core(1).topology().shards[0].lossy);
-        }
-        is_taken
-    };
-    assert!(tell(Some(Mutation::D20)) && !tell(None));
 }
 
 /// D21: the primary is away, and somebody sends its replica to another shard.

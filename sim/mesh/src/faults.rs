@@ -11,6 +11,7 @@ impl World {
             return;
         }
         self.check_explained();
+        self.check_availability();
         let gap = self.plan.fault_gap_us;
         let next = self.now + self.fault_rng.between(gap.0, gap.1);
         self.schedule(next, Happening::Fault);
@@ -50,6 +51,7 @@ impl World {
         let until = self.now + self.outage();
         let down = self.downtime();
         match kind {
+            Fault::Crash if down.is_multiple_of(4) => self.shut_down(target),
             Fault::Crash => self.crash_for(target, down),
             Fault::CrashMidStep => {
                 let effects = self.fault_rng.below(12) as u32;
@@ -124,6 +126,17 @@ impl World {
             Fault::FallIll => self.fall_ill(target),
             Fault::Drain => self.drain(target),
             Fault::Force => self.command(other, Command::Failover(FailoverMode::Force)),
+        }
+    }
+
+    /// The node says that it ends, and so hands over its vote (A18). It stays if it has the last copy.
+    fn shut_down(&mut self, node: usize) {
+        let (life, at) = (self.nodes[node].life, self.now + self.fault_rng.below(60_000));
+        if self.nodes[node].core.is_some() {
+            self.feed(node, Event::Ending);
+            self.command(node, Command::Resign);
+            self.schedule(at, Happening::Kill { node, life });
+            self.schedule(at, Happening::Feed { node, life, event: Event::Staying });
         }
     }
 

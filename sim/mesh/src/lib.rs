@@ -3,6 +3,7 @@
 //! A run is a plan drawn from a seed: faults first, then calm, in which the cluster must heal. Every step is checked.
 //! Invariant: equal plans give equal traces; a test compares their hashes.
 
+mod availability;
 mod batch;
 mod care;
 mod data;
@@ -28,6 +29,8 @@ mod directed_data;
 mod directed_hosts;
 #[cfg(test)]
 mod directed_operators;
+#[cfg(test)]
+mod directed_recovery;
 #[cfg(test)]
 mod directed_zones;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The loop: events in order of (time, sequence), carried out one effect at a time.
 
+use super::availability::Leases;
 use super::care::Watch;
 use super::data::{Client, ClientReply, DataMsg, History, TICK_US};
 use super::invariants::{self, Ledger};
@@ -190,6 +191,7 @@ pub struct World {
     pub(super) voted: BTreeMap<(proto::ShardId, proto::Epoch), u64>,
     pub(super) is_over: bool,
     pub(super) ledger: Ledger,
+    pub(super) leases: Leases,
     pub(super) care: Watch,
     pub(super) stats: Stats,
     marks: Marks,
@@ -252,6 +254,7 @@ impl World {
             voted: BTreeMap::new(),
             is_over: false,
             ledger: Ledger::default(),
+            leases: Leases::default(),
             care: Watch::default(),
             stats: Stats::default(),
             marks: Marks::default(),
@@ -482,7 +485,8 @@ impl World {
                 },
                 Effect::Drain { to } => self.on_drain(i, to),
                 Effect::Tell(line) | Effect::Log(line) => self.note(|| format!("TELL n{i}: {line}")),
-                Effect::Answer { .. } | Effect::Publish => {}
+                Effect::Publish => self.check_availability(),
+                Effect::Answer { .. } => {}
             }
         }
     }
@@ -645,6 +649,7 @@ impl World {
     // --- checks ---
 
     fn check_step(&mut self, i: usize) {
+        self.note_lease(i);
         if let Err(what) = invariants::one_server(&self.nodes, i, self.now) {
             self.fail(what);
         }

@@ -40,9 +40,17 @@ pub fn take_up<E: Env>(shared: &Shared<E>, topology: &Topology) {
     shared.replace_config(next);
 }
 
+/// As [`take_up`], if `durability` is among those values.
+pub(in crate::cluster) fn take_up_durability<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    if topology.setting("durability").is_some_and(|value| value != shared.config().get("durability")) {
+        take_up(shared, topology);
+    }
+}
+
 /// As [`take_up`], before the data are loaded. `appendonly` says from which file.
 pub(in crate::cluster) fn take_up_before_loading<E: Env>(shared: &Shared<E>, topology: &Topology) {
-    let is_needed = |name: &str| is_about_data(name) || name == crate::config::changes::DIRECTIVE;
+    let is_needed =
+        |name: &str| is_about_data(name) || ["durability", crate::config::changes::DIRECTIVE].contains(&name);
     if let Some(next) = with_values(shared, decided(topology).filter(|(name, _)| is_needed(name))) {
         shared.publish_config(&next);
         *shared.config() = next;

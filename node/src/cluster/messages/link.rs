@@ -135,6 +135,7 @@ impl Link {
     async fn carry<E: Env>(&self, sender: &Sender<E>) -> io::Result<()> {
         let (address, silence) = (self.peer.borrow().address.clone(), sender.bus.silence());
         let mut stream = sender.bus.connect(&address.0, address.1).await?;
+        let is_plain = !sender.shared.env.is_secure(&stream);
         let (next, dropped) = (self.queue.borrow().first, self.dropped.get());
         let dropped_ms_ago = dropped.map(|made| sender.now().since(made).as_millis() as u64);
         let hello = Hello { from: sender.me(), run: self.run, next, dropped_ms_ago };
@@ -143,6 +144,7 @@ impl Link {
             stream.read_u64_le().await
         };
         if !matches!(timeout(silence, greet).await, Ok(Ok(1))) {
+            sender.bus.note_refused(&address, is_plain);
             return Ok(());
         }
         self.is_down.set(false);
@@ -156,13 +158,21 @@ impl Link {
         tokio::select! {
             biased;
             _ = self.read_acks(sender, reader, next) => {}
-            _ = self.write_frames(writer, next) => {}
+            _ = self.write_frames(sender, writer, next, is_plain) => {}
             () = self.until_silent(sender) => {}
         }
         Ok(())
     }
 
-    async fn write_frames(&self, mut writer: impl AsyncWrite + Unpin, mut next: u64) -> io::Result<()> {
+    async fn write_frames<E: Env>(
+        &self,
+        sender: &Sender<E>,
+        mut writer: impl AsyncWrite + Unpin,
+        mut next: u64,
+        is_plain: bool,
+    ) -> io::Result<()> {
+        // Frames that have waited for this connection may be signed with an earlier `cluster-secret`.
+        let first_new = next + self.queue.borrow().frames.len() as u64;
         loop {
             let frame = {
                 let queue = self.queue.borrow();
@@ -173,6 +183,10 @@ impl Link {
                 timeout(super::super::bus::IDLE, self.bell.notified()).await?;
                 continue;
             };
+            if sender.bus.forbids(is_plain) {
+                return Ok(());
+            }
+            let frame = if next < first_new { sender.signed_again(&frame) } else { frame };
             next += 1;
             self.queue.borrow_mut().unwritten = next;
             writer.write_all(&frame).await?;

@@ -158,6 +158,9 @@ impl<E: Env> Sender<E> {
     pub(super) fn frame(&self, body: &[u8]) -> Rc<Vec<u8>> {
         self.bus.encode_data(self.identity.get().0, body)
     }
+    pub(super) fn signed_again(&self, frame: &[u8]) -> Rc<Vec<u8>> {
+        self.frame(gossip::wire::decode_body(frame, None).expect("this node has made it").1)
+    }
     pub(super) fn me(&self) -> NodeId {
         self.identity.get().1
     }

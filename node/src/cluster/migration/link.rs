@@ -164,7 +164,8 @@ impl<E: Env> Sender<E> {
         let member = topology.member(shard.primary.node)?;
         let port = |is_tls| member.address.port_for(is_tls);
         Some((
-            Target::of_node(&self.shared.settings(), &member.address.ip, port),
+            Target::of_node(&self.shared.settings(), &member.address.ip, port)
+                .with_proof(&self.shared, member.id),
             self.shared.lowest_level([member.id]),
         ))
     }

@@ -275,6 +275,9 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         5 if cx.is_word(3, "NODE") => {
             let node = node_arg(cx, view, 4).map_err(|_| unknown(cx))?;
+            if owner == Some(me) && node != me && cx.shared().engine.keyspace.has_keys(slot) {
+                return Err(still_has_keys(slot));
+            }
             Request::SlotTo { slot, node, asker: me }
         }
         _ => {
@@ -299,9 +302,7 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 by_keys::await_earlier_commands(&shared, slot).await;
             }
             pending_reply.answer(|out| match result {
-                Err(Refusal::HoldsKeys) => out.error(&format!(
-                    "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
-                )),
+                Err(Refusal::HoldsKeys) => out.error(&still_has_keys(slot).to_string()),
                 _ => write_result(&shared, &result, out),
             });
         });
@@ -318,6 +319,12 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         shared.control.ask(Command::Decide(request), answer);
     }
     Ok(HostOutcome::Later)
+}
+
+fn still_has_keys(slot: Slot) -> Error {
+    Error::err(&format!(
+        "Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
+    ))
 }
 
 pub fn migrate_slots<E: Env>(cx: &mut HostCx<E>) -> Outcome {

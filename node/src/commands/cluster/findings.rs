@@ -76,7 +76,7 @@ fn untold(me: &NodeView, node: &NodeView, error: &str) -> Option<Finding> {
     }
     let cause = error.strip_prefix("CLUSTERDOWN ").unwrap_or(error).trim_end_matches('.');
     let advice = if cause.contains("WRONGPASS") || cause.contains("NOAUTH") {
-        "Nodes log in to each other with masteruser and masterauth"
+        "Nodes log in to each other with masteruser, and masterauth or cluster-secret"
     } else {
         "If this lasts, check that node's load, firewall and announced address, and with TLS set tls-replication yes"
     };
@@ -124,18 +124,18 @@ fn refusal(address: &str, state: &Value) -> Option<Finding> {
             format!("{address} says that {why}. If this lasts, run shoal-cli cluster explain {address}."),
         ),
         (_, IS_FULL) => (
-            Severity::Warning,
+            Severity::Error,
             "full",
             format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys."),
         ),
         (_, LACKS_REPLICAS) => (
-            Severity::Warning,
+            Severity::Error,
             "refuses-writes",
             format!(
                 "{address} refuses writes: {LACKS_REPLICAS}. Start or add a replica, or lower min-replicas-to-write or min-in-sync."
             ),
         ),
-        ("writes", why) => (Severity::Warning, "refuses-writes", format!("{address} refuses writes: {why}.")),
+        ("writes", why) => (Severity::Error, "refuses-writes", format!("{address} refuses writes: {why}.")),
         (_, why) => (Severity::Error, "refuses-all", format!("{address} serves no keys: {why}.")),
     };
     Some(finding(severity, code, address, text))
@@ -148,7 +148,7 @@ fn different_durability(states: &[(String, Value)]) -> Option<Finding> {
     let (first, own) = known.next()?;
     let (other, value) = known.find(|(_, value)| *value != own)?;
     let text = format!(
-        "{first} has durability {own}, and {other} has {value}. The value of a key's primary applies, so set the same at all nodes."
+        "{first} has durability {own}, and {other} has {value}. The value of a key's primary applies, and CLUSTER CONFIG SET durability sets it at all nodes."
     );
     Some(finding(Severity::Warning, "durability-differs", "cluster", text))
 }

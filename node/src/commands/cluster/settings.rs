@@ -33,6 +33,26 @@ pub(crate) fn is_for_all_nodes<E: Env>(cx: &HostCx<E>, name: &str) -> bool {
         || is_about_data(name) && (cx.host.batch_state.view.is_some_and(is_at_router) || has_value())
 }
 
+/// Checks a change of `durability`, or of `appendonly` on which it depends. `next`: the configuration after the command.
+pub(crate) fn check_durability<E: Env>(cx: &HostCx<E>, name: &str, next: &Config) -> Result<(), Error> {
+    let failed =
+        |why: &str| Error::err(&format!("CONFIG SET failed (possibly related to argument '{name}') - {why}"));
+    if name == "durability" {
+        let Some(view) = cx.host.batch_state.view else {
+            return Err(failed("can be changed only in a running cluster"));
+        };
+        if view.lowest_level_of_all() < Some(FeatureLevel::BEST_COPY) {
+            return Err(failed(
+                "a node runs an older release, or has not been heard yet. Upgrade, start or remove it",
+            ));
+        }
+    }
+    if cx.shared().settings().is_cluster && ["durability", "appendonly"].contains(&name) {
+        crate::config::NodeSettings::from(next).check_durability().map_err(|why| failed(&why))?;
+    }
+    Ok(())
+}
+
 /// Has the voters decide these values. `then` runs on the control thread when all nodes will take them, and the client is
 /// answered. One that can't wait is answered at once.
 pub fn decide<E: Env>(
@@ -43,9 +63,9 @@ pub fn decide<E: Env>(
     note(cx);
     let (is_nested, shared) = (cx.is_nested(), cx.shared().clone());
     let begins_sharing = values.iter().any(|(name, value)| *name == sharing::DIRECTIVE && value == "yes");
-    // A client of the router cannot choose the node that gets its next command. Who has made a feed counts on all later writes.
+    // A client of the router cannot choose the node that gets its next command. A new feed or durability must hold for all later writes.
     let awaits_all = cx.host.client.door == Door::Router
-        || values.iter().any(|(name, _)| *name == crate::config::changes::DIRECTIVE);
+        || values.iter().any(|(name, _)| ["durability", crate::config::changes::DIRECTIVE].contains(name));
     let values = values.into_iter().map(|(name, value)| (name.to_string(), Some(value))).collect();
     let ask = move |reply: PendingReply<E::Socket>| {
         ask_voters(&shared.clone(), values, move |result| {
@@ -78,6 +98,12 @@ fn unset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         let directive = Config::directive(&name).filter(|directive| is_about_data(directive.name));
         let directive =
             directive.ok_or_else(|| Error::err(&format!("'{name}' is no directive about data")))?;
+        let topology = cx.shared().topology.load();
+        if name == "appendonly"
+            && topology.as_ref().and_then(|t| t.setting("durability")) == Some("in-sync-fsync")
+        {
+            return Err(Error::text("ERR durability in-sync-fsync needs appendonly yes at all nodes"));
+        }
         names.push((directive.name.to_string(), None));
     }
     note(cx);
@@ -129,5 +155,6 @@ pub fn config<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         values.push((directive.name, next.as_set(directive.name)));
     }
     values.iter().try_for_each(|(name, _)| crate::commands::changes::admit(cx, name, &next))?;
+    values.iter().try_for_each(|(name, _)| check_durability(cx, name, &next))?;
     decide(cx, values, || {})
 }

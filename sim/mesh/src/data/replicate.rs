@@ -218,7 +218,10 @@ impl World {
     }
 
     fn on_acknowledged(&mut self, i: usize, offset: u64) {
-        let data = &mut self.nodes[i].data;
+        let SimNode { core, data, .. } = &mut self.nodes[i];
+        if let (Some(core), Some((_, term))) = (core, data.tenure) {
+            core.set_acknowledged(term, Offset(offset));
+        }
         data.acknowledged = data.acknowledged.max(offset);
         for target in data.targets.values_mut() {
             target.core.on_acknowledged(Offset(offset));
