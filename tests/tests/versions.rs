@@ -185,7 +185,7 @@ fn an_earlier_release_in_another_region_is_known_by_its_level() {
     let (eu, mut us) = (Server::shoal(args), Server::start_binary(&earlier_release(), args));
     regions::unite(&[&eu, &us]);
     let (before, old_level) = (earlier_release(), level_of(&us));
-    for (program, level) in [(&*before, &*old_level), (shoal_binary(), "7"), (&*before, &*old_level)] {
+    for (program, level) in [(&*before, &*old_level), (shoal_binary(), "8"), (&*before, &*old_level)] {
         us.shut_down("SAVE");
         us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));
