@@ -3,7 +3,7 @@
 //! Invariant: `step` reads no clock and keeps no promise that is not in its effects before it is relied upon.
 
 use crate::admin::{Command, Meets, Submissions};
-use crate::care::Vitals;
+use crate::care::{CopyState, Vitals};
 use crate::config::{Config, DataClass, DataPolicy, Mutation, Times};
 use crate::effect::{Effect, Event, Peer};
 use crate::hosts::Hosts;
@@ -14,7 +14,7 @@ use crate::quorum::{Ack, Draining, Role, Spread, Tenure, Vote};
 use crate::record::Record;
 use crate::rng::Rng;
 use crate::seeds::Seeds;
-use crate::topology::{Address, Ballot, ClusterId, Member, PROMISE_SETTING, Primary, Topology, Voter};
+use crate::topology::{Address, Ballot, ClusterId, Member, PROMISE_SETTING, Primary, Shard, Topology, Voter};
 use crate::wire::envelope::{Envelope, Stage};
 use crate::wire::v3::Position;
 use crate::wire::{Message, Packet};
@@ -66,6 +66,10 @@ pub struct Core {
     /// Since when this replica has had no copy with which it could take over, and whether its vitals say so.
     pub(crate) no_copy_since: Option<Mono>,
     pub(crate) reports_no_copy: bool,
+    /// A19
+    pub(crate) is_loading: bool,
+    /// The index of each member's shard, in the topology with this hash.
+    shard_index: (u64, BTreeMap<NodeId, usize>),
 }
 
 /// What a node knows when it starts.
@@ -82,16 +86,27 @@ pub struct Start {
 impl Core {
     /// Panics when the configured times break W13.
     pub fn new(config: Config, start: Start, now: Now, out: &mut Vec<Effect>) -> Core {
+        Core::open(config, start, false, now, out)
+    }
+
+    pub(crate) fn open(
+        config: Config,
+        start: Start,
+        is_loading: bool,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Core {
         let mut rng = Rng::new(start.seed);
         let times = Times::of(&config);
         let is_restart = start.record.is_some();
-        let record = match start.record {
-            Some(old) => reopened(old, &config, start.recovered),
+        let mut record = match start.record {
+            Some(old) => Record { boot: Boot(old.boot.0 + 1), ..old },
             None => first_record(&config, &mut rng),
         };
-        let (epoch, offset) = start.recovered.unwrap_or_default();
-        let (generation, continues) = (record.generation, record.continues);
-        let position = Position { generation, continues, epoch, offset, is_draining: false };
+        if is_restart && !is_loading {
+            record.judge_copy(config.data_class, start.recovered);
+        }
+        let position = record.position_of(start.recovered);
         // A later life begins with a higher incarnation than any earlier one can have reached.
         let membership = Membership::new(record.node, now.mono, record.boot.0 << 32);
         let mut core = Core {
@@ -119,6 +134,8 @@ impl Core {
             vitals: Vitals::default(),
             no_copy_since: None,
             reports_no_copy: false,
+            is_loading,
+            shard_index: Default::default(),
             next_vitals: Mono(0),
             vitals_until: Mono(0),
             ill_replicas: BTreeMap::new(),
@@ -199,6 +216,7 @@ impl Core {
     }
 
     fn tick(&mut self, now: Now, out: &mut Vec<Effect>) {
+        self.index_shards();
         self.tick_tenure(now, out);
         self.tick_vote(now, out);
         self.tick_role(now, out);
@@ -214,6 +232,24 @@ impl Core {
         if self.membership.take_changed() {
             out.push(Effect::Publish);
         }
+    }
+
+    fn index_shards(&mut self) {
+        if self.shard_index.0 != self.hash {
+            let shards = self.record.topology.shards.iter().enumerate();
+            let members =
+                shards.flat_map(|(index, shard)| shard.members.iter().map(move |node| (*node, index)));
+            self.shard_index = (self.hash, members.collect());
+        }
+    }
+
+    /// As [`Topology::shard_of`], without a pass over all shards.
+    #[doc(hidden)]
+    pub fn shard_of(&self, node: NodeId) -> Option<&Shard> {
+        let topo = &self.record.topology;
+        // The index is renewed at the end of a step.
+        let indexed = self.shard_index.1.get(&node).and_then(|index| topo.shards.get(*index));
+        indexed.filter(|shard| shard.members.contains(&node)).or_else(|| topo.shard_of(node))
     }
 
     /// When [`Event::Tick`] is due at the latest; it may lie in the past.
@@ -332,7 +368,7 @@ impl Core {
                 self.on_confirmed(process, numbers)
             }
             Vitals { bits, numbers } => {
-                self.on_vitals(now.mono, from, crate::care::Vitals(bits), numbers[0] == 1)
+                self.on_vitals(now.mono, from, crate::care::Vitals(bits), CopyState::read(numbers[0]))
             }
             StandIn { shard, tenure } if !self.record.topology.is_guest(from) => {
                 self.on_stand_in(now, shard, tenure, out)
@@ -432,14 +468,20 @@ impl Core {
 
     /// D19: whether our copy followed its primary lately enough to take its place.
     pub fn is_fresh(&self, now: Mono) -> bool {
-        let Some(validity) = self.config.validity else { return true };
+        let Some(validity) = self.config.validity else {
+            return self.followed.is_some() || !self.data_policy.is_restored;
+        };
         self.followed.is_some_and(|at| now <= at + validity) || self.mutated(Mutation::D19)
     }
 
     fn on_high_water(&mut self, epoch: Epoch, offset: Offset, out: &mut Vec<Effect>) {
         if (epoch, offset) > self.record.high_water {
             self.record.high_water = (epoch, offset);
-            self.persist(out);
+            match self.config.data_class {
+                DataClass::Fsync => self.persist(out),
+                // A slow disk must not stall replies that wait for no disk.
+                DataClass::Memory => self.persist_soon(out),
+            }
         }
     }
 
@@ -451,6 +493,7 @@ impl Core {
         self.next_self_check = now.mono + self.times.upkeep_period;
         self.ask_whether_removed(now, out);
         self.forget_left(out);
+        self.end_passing_over(now, out);
         let topo = self.record.topology.clone();
         let Some(entry) = topo.member(self.record.node) else { return };
         let mut wanted = entry.clone();
@@ -484,8 +527,8 @@ impl Core {
         let topo = &self.record.topology;
         assert!(self.record.accepted.as_ref().is_none_or(|(_, value)| value.ver > topo.ver), "A12");
         if let Some(tenure) = &self.tenure {
-            let shard = topo.tenure_of(self.me()).expect("a tenure is in the topology");
-            assert!(shard.id == tenure.shard && shard.epoch == tenure.epoch, "D12");
+            let shard = topo.shard(tenure.shard).expect("a tenure is in the topology");
+            assert!(shard.primary == self.me() && shard.epoch == tenure.epoch, "D12");
         }
     }
 
@@ -605,18 +648,6 @@ impl Core {
             Command::Resign => self.on_resign(now, token, out),
         }
     }
-}
-
-fn reopened(old: Record, config: &Config, recovered: Option<(Epoch, Offset)>) -> Record {
-    // D7: memory class: a restart is a new generation; fsync class: it goes on iff the log reaches the mark.
-    let reaches = recovered.is_some_and(|reached| reached >= old.high_water);
-    let is_same = config.data_class == DataClass::Fsync && reaches;
-    let generation = if is_same { old.generation } else { Generation(old.generation.0 + 1) };
-    // D20: what is recorded of the generations before is still here, provided that anything was recorded.
-    let is_whole = reaches && (is_same || old.high_water > Default::default());
-    let (continues, high_water) =
-        if is_whole { (old.continues, old.high_water) } else { (generation, Default::default()) };
-    Record { boot: Boot(old.boot.0 + 1), generation, continues, high_water, ..old }
 }
 
 fn first_record(config: &Config, rng: &mut Rng) -> Record {

@@ -21,6 +21,7 @@ mod quorum;
 pub mod record;
 pub mod rng;
 mod seeds;
+mod start;
 #[cfg(test)]
 mod story;
 pub mod topology;

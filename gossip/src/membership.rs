@@ -43,6 +43,8 @@ pub struct Membership {
     me: NodeId,
     incarnation: u64,
     peers: BTreeMap<NodeId, PeerHealth>,
+    /// All suspected peers, and some that were. It saves each step a pass over all peers.
+    suspects: BTreeSet<NodeId>,
     order: Vec<NodeId>,
     probe: Option<Probe>,
     next_probe: Mono,
@@ -79,6 +81,7 @@ impl Membership {
             me,
             incarnation,
             peers: BTreeMap::new(),
+            suspects: BTreeSet::new(),
             order: Vec::new(),
             probe: None,
             next_probe: now,
@@ -145,7 +148,11 @@ impl Membership {
     }
     pub fn next_deadline(&self, times: &Times) -> Mono {
         let probe = self.probe.as_ref().filter(|p| !p.is_indirect).map(|p| p.sent + times.probe_timeout);
-        let suspects = self.peers.values().filter(|p| p.state == RumourState::Suspected);
+        let suspects = self
+            .suspects
+            .iter()
+            .filter_map(|id| self.peers.get(id))
+            .filter(|p| p.state == RumourState::Suspected);
         let failing = suspects.map(|p| p.since + times.suspicion).min();
         [Some(self.next_probe), probe, failing].into_iter().flatten().min().expect("next_probe is there")
     }
@@ -199,12 +206,9 @@ impl Membership {
     }
 
     fn check_suspects(&mut self, now: Mono, times: &Times) {
-        let due: Vec<NodeId> = self
-            .peers
-            .iter()
-            .filter(|(_, p)| p.state == RumourState::Suspected && now >= p.since + times.suspicion)
-            .map(|(id, _)| *id)
-            .collect();
+        self.suspects.retain(|id| self.peers.get(id).is_some_and(|p| p.state == RumourState::Suspected));
+        let is_due = |id: &NodeId| now >= self.peers[id].since + times.suspicion;
+        let due: Vec<NodeId> = self.suspects.iter().copied().filter(is_due).collect();
         for node in due {
             let peer = self.peers.get_mut(&node).expect("just found");
             (peer.state, peer.since) = (RumourState::Failed, now);
@@ -318,6 +322,7 @@ impl Membership {
                 peer.since = now;
             }
             (peer.state, peer.incarnation) = (rumour.state, rumour.incarnation);
+            self.suspects.insert(rumour.node);
             self.spread(rumour);
         }
     }
@@ -336,6 +341,7 @@ impl Membership {
         }
         if peer.state == RumourState::Alive {
             (peer.state, peer.since) = (RumourState::Suspected, now);
+            self.suspects.insert(node);
             let rumour = Rumour { node, incarnation: peer.incarnation, state: RumourState::Suspected };
             self.spread(rumour);
             self.has_changed = true;

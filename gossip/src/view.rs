@@ -8,9 +8,15 @@ use proto::{Epoch, Mono, ShardId, Slot};
 /// What replies, redirects and admission are made from. Cost: one pass over members and slots.
 pub fn build(core: &Core, now: Mono) -> ClusterView {
     let topo = core.topology();
-    let nodes: Vec<NodeView> = topo.members.iter().map(|m| node(core, m)).collect();
+    let mut nodes: Vec<NodeView> = topo.members.iter().map(|m| node(core, m)).collect();
+    for owned in &topo.owners {
+        let primary = topo.shard(owned.shard).map(|shard| shard.primary.node);
+        if let Ok(index) = nodes.binary_search_by_key(&primary, |node| Some(node.id)) {
+            nodes[index].slots.push(owned.range);
+        }
+    }
     let mut view = ClusterView::new(topo.ver, core.id(), nodes);
-    view.is_ok = is_ok(core, &view, now);
+    view.is_ok = is_ok(core, now);
     view.voters = topo.voters.iter().map(|v| v.node).collect();
     view.guests = topo.members.iter().map(|m| m.id).filter(|id| topo.is_guest(*id)).collect();
     view.resting = topo.resting();
@@ -32,8 +38,7 @@ pub fn build(core: &Core, now: Mono) -> ClusterView {
 }
 
 fn node(core: &Core, member: &Member) -> NodeView {
-    let topo = core.topology();
-    let shard = topo.shard_of(member.id);
+    let shard = core.shard_of(member.id);
     let is_primary = shard.is_none_or(|s| s.primary.node == member.id);
     let peer = core.membership().peer(member.id);
     let health = core.membership().health(member.id);
@@ -56,26 +61,28 @@ fn node(core: &Core, member: &Member) -> NodeView {
         ping_sent_ms: peer.map_or(0, |p| p.ping_sent.0),
         pong_received_ms: peer.map_or(0, |p| p.pong_received.0),
         offset: peer.map_or(core.position().offset.0, |p| p.offset),
-        slots: shard.filter(|_| is_primary).map(|s| topo.slots_of(s.id)).unwrap_or_default(),
+        slots: Vec::new(),
     }
 }
 
 /// `cluster_state`: every slot has an owner that the voters have not declared unserved (W17), unless partial coverage is allowed. And this
 /// node is on the side that decides: a primary by its lease, any other by the voters it hears.
-fn is_ok(core: &Core, view: &ClusterView, now: Mono) -> bool {
+#[doc(hidden)]
+pub fn is_ok(core: &Core, now: Mono) -> bool {
     let topo = core.topology();
     if core.is_halted() || topo.seal.is_some() {
         return false;
     }
     let is_covered = match topo.setting("cluster-require-full-coverage") {
         Some("no") => true,
-        None if core.data_policy.allows_partial_coverage => view.slots_assigned() > 0,
+        None if core.data_policy.allows_partial_coverage => topo.slots_assigned() > 0,
         _ => {
-            view.slots_assigned() == Slot::COUNT
+            topo.slots_assigned() == Slot::COUNT
                 && !core.waits(now).iter().any(|wait| topo.has_slots(wait.shard))
         }
     };
-    let has_slots = view.node(&core.id()).is_some_and(|me| !me.slots.is_empty());
+    let has_slots =
+        core.shard_of(core.id()).is_some_and(|s| s.primary.node == core.id() && topo.has_slots(s.id));
     is_covered
         && if has_slots || core.tenure().is_some() { core.is_lease_valid(now) } else { core.has_quorum() }
 }

@@ -13,6 +13,7 @@ pub mod cold;
 pub mod commands;
 pub mod config;
 pub mod env;
+mod health;
 pub mod http;
 mod listen;
 pub mod load_config;

@@ -33,6 +33,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use storage::Keyspace;
+use tokio::sync::watch;
 
 /// Runs a node until it is told to end. `Err`: it could not start.
 pub async fn run<E: Env>(env: E, config: Config) -> Result<(), String> {
@@ -134,11 +135,7 @@ pub async fn run_until<E: Env>(
     shared.config().without_effect().for_each(|text| tracing::info!("{text}"));
     shared.state.is_loading.store(true, Ordering::Release);
     shared.persist.progress.begin(shared.env.now().wall.0 / 1000, 0);
-    let primary = match shared.settings().is_cluster {
-        true => crate::cluster::last_primary(&shared).await,
-        false => crate::replica::configured_primary(&shared),
-    };
-    crate::replica::show_primary_while_loading(&shared, primary);
+    crate::replica::show_primary_while_loading(&shared, primary_at_start(&shared).await);
     // As soon as may be: who saw the process start connects.
     let listening = crate::listen::Listening::start(&shared).await?;
     tracing::warn!("Server initialized");
@@ -197,9 +194,11 @@ async fn serve<E: Env>(
     mut persist_inbox: persist::state::PersistInbox<E::Socket>,
     control_inbox: crate::cluster::state::ControlInbox,
 ) -> Result<(), String> {
+    let (loaded, is_loaded) = watch::channel(false);
     let start = if shared.settings().is_cluster {
         crate::restore::cluster::prepare(shared).await?;
         crate::cluster::take_up_directives(shared).await;
+        spawn_local(control(shared.clone(), control_inbox, is_loaded));
         Start::Ordinary
     } else {
         crate::restore::at_start::run(shared, &mut persist_inbox).await?
@@ -215,7 +214,7 @@ async fn serve<E: Env>(
         crate::restore::at_start::finish(shared).await?;
     }
     if let Some(error) = shared.persist.lacking.get() {
-        if !starts_as_replica(shared).await? {
+        if primary_at_start(shared).await.is_none() {
             return Err(error.clone());
         }
         tracing::warn!("This replica starts without data, and gets them from its primary");
@@ -228,7 +227,7 @@ async fn serve<E: Env>(
     spawn_local(crate::sentinel::follow::run(shared.clone()));
     shared.regions.is_starting.store(true, Ordering::Release);
     if shared.settings().is_cluster {
-        spawn_local(control(shared.clone(), control_inbox));
+        loaded.send_replace(true);
         while shared.view.load().is_none() {
             shared.adopted.notified().await;
         }
@@ -251,11 +250,11 @@ async fn serve<E: Env>(
     Ok(())
 }
 
-async fn starts_as_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
-    if shared.settings().is_cluster {
-        return crate::cluster::was_replica(shared).await;
+async fn primary_at_start<E: Env>(shared: &Shared<E>) -> Option<crate::replica::Target> {
+    match shared.settings().is_cluster {
+        true => crate::cluster::last_primary(shared).await,
+        false => crate::replica::configured_primary(shared),
     }
-    Ok(!shared.config().get("replicaof").is_empty())
 }
 
 /// Redis obeys a signal in its cron, until which SHUTDOWN ABORT takes it back. Here it is obeyed at once, but
@@ -395,8 +394,12 @@ pub(crate) fn build<E: Env>(env: E, config: Config, mut settings: NodeSettings, 
 }
 
 /// Runs the cluster side; a node whose cluster side cannot go on must not go on either.
-async fn control<E: Env>(shared: Arc<Shared<E>>, inbox: crate::cluster::state::ControlInbox) {
-    if let Err(error) = crate::cluster::run(shared.clone(), inbox).await {
+async fn control<E: Env>(
+    shared: Arc<Shared<E>>,
+    inbox: crate::cluster::state::ControlInbox,
+    is_loaded: watch::Receiver<bool>,
+) {
+    if let Err(error) = crate::cluster::run_while_loading(shared.clone(), inbox, is_loaded).await {
         tracing::error!("{error}");
         shared.env.exit(1);
     }

@@ -232,6 +232,20 @@ groups:
             {{- else if eq $labels.err "MISCONF" }}It cannot write its files. Make room on its disk, or mend what its log names.
             {{- else }}It has too few replicas to take writes. Start or add one.{{ end }}
 
+      # The node's own verdict, also while no client asks. Loading is no fault, and other alerts name some causes sooner.
+      - alert: ShoalNodeRefuses
+        expr: >
+          shoal_refused_commands{job="shoal", commands!="none"} == 1
+          unless on (namespace, instance) (
+            redis_loading_dump_file{job="shoal"} == 1
+            or ALERTS{alertname=~"ShoalClusterDown|ShoalCommandsRefused|ShoalRegionBehind|ShoalRegionCopy"}
+          )
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.shoal_cluster }} refuses commands on keys: {{ $labels.commands }}"
+          description: "Its page /ready names the cause. In a cluster, shoal-cli cluster explain also says what helps."
+
       - alert: ShoalClientLimitNear
         expr: redis_connected_clients{job="shoal"} / redis_config_maxclients{job="shoal"} > 0.9
         for: 5m

@@ -84,6 +84,12 @@ impl Server {
         self.restart(&args.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
+    /// As [`Server::restart_to_load`], with the arguments of its last start and `more`.
+    pub fn launch_again(&mut self, more: &[&str]) {
+        let args = self.args.clone();
+        self.restart_to_load(&Vec::from_iter(args.iter().map(String::as_str).chain(more.iter().copied())));
+    }
+
     /// As [`Server::restart`], with another program from now on.
     pub fn restart_as(&mut self, binary: &Path, args: &[&str]) {
         self.binary = binary.to_path_buf();

@@ -247,6 +247,13 @@ LIMIT_CASES = [
     refused("NOREPLICAS", "It has too few replicas to take writes. Start or add one."),
     Case("ShoalCommandsRefused", [always('redis_errors_total{err="MOVED"}', lambda minute: minute)], None),
     Case(
+        "ShoalNodeRefuses",
+        [Series('shoal_refused_commands{commands="none"}', 1, None), Series('shoal_refused_commands{commands="writes"}', None, 1)],
+        "NODE of NAME refuses commands on keys: writes",
+        labels={"commands": "writes"},
+    ),
+    Case("ShoalNodeRefuses", [always('shoal_refused_commands{commands="all"}', 1), always("redis_loading_dump_file", 1)], None),
+    Case(
         "ShoalClientLimitNear",
         [Series("redis_connected_clients", 50, 95), always("redis_config_maxclients", 100)],
         "NODE of NAME has 95% of the clients that maxclients allows",

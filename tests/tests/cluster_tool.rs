@@ -169,7 +169,8 @@ fn check_and_watch_name_a_primary_that_refuses_commands() {
         ("ACL SETUSER default -observe", "was not checked"),
     ] {
         nodes[0].insist(change);
-        says(&["check", &at], &format!("{at} {wanted}"));
+        // CLUSTER EXPLAIN needs no +observe at the node that is asked.
+        says(&["check", &nodes[1].address()], &format!("{at} {wanted}"));
         says(&watch, &format!("{at} {wanted}"));
         for tool in ["check", "explain"].into_iter().filter(|_| wanted.starts_with("refuses")) {
             assert_eq!(

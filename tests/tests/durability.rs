@@ -389,3 +389,13 @@ fn a_primary_serves_when_both_other_voters_have_shut_down() {
     nodes[2].start_again();
     nodes[0].waits_for("cluster_can_fail_over", "yes");
 }
+
+#[test]
+fn a_primary_that_is_cut_off_from_all_lets_no_client_wait_for_ever() {
+    let trio = Trio::start("in-sync", &["--cluster-node-timeout", "3000"]);
+    trio.nodes[1..].iter().for_each(Server::freeze);
+    match trio.nodes[0].client().try_call(&["SET", "held", "1"]) {
+        Ok(reply) => assert!(reply.is_error()),
+        Err(error) => assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock),
+    }
+}

@@ -4,11 +4,12 @@ use crate::house::{root, shipped, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// From top to bottom, as in ARCHITECTURE.md. Folders of one row may use each other.
-const FOLDERS: [&str; 21] = [
+const FOLDERS: [&str; 22] = [
     "node restore apply_config load_config local_cluster old_names",
     "listen",
     "http",
     "commands",
+    "health",
     "regions",
     "cluster",
     "backup changes",

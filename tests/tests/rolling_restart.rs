@@ -238,7 +238,7 @@ fn a_restart_that_was_broken_off_goes_on() {
     assert!(!is_done && text.contains("Nothing was restarted"), "{text}");
 
     managed.is_idle.store(false, Ordering::Relaxed);
-    wait_for("the cluster to be whole", || cluster(&["check"], &ports[..1], &[]).1.then_some(()));
+    wait_for("the cluster to be whole", || cluster(&["check", "--strict"], &ports[..1], &[]).1.then_some(()));
     let between = managed.lives();
     let (text, is_done) = cluster(&next, &[], &[]);
     assert!(is_done && text.contains("2 nodes have restarted"), "{text}");

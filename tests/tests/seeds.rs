@@ -20,7 +20,7 @@ fn nodes_say_what_they_wait_for_and_form_across_zones() {
         assert_ne!(zone[0].server.run("CLUSTER MYSHARDID"), zone[1].server.run("CLUSTER MYSHARDID"));
         assert_ne!(zone[0].is_primary(), zone[1].is_primary());
     }
-    cli::succeeds(cli::cluster(&[], &["check", &format!("127.0.0.1:{}", pods[0].server.port)]));
+    cli::succeeds(cli::cluster(&[], &["check", "--strict", &format!("127.0.0.1:{}", pods[0].server.port)]));
 }
 
 #[test]

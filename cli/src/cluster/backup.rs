@@ -5,8 +5,8 @@
 pub mod manifest;
 pub mod snapshot;
 
-use super::check::signature;
 use super::nodes::{Node, Nodes, describe, setting};
+use super::whole::signature;
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Client, Login};
 use manifest::{Listed, Manifest};

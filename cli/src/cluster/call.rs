@@ -1,7 +1,7 @@
 //! `cluster call`: a command at every node, all at the same time.
 
 use super::fleet::each;
-use super::nodes::{Node, Nodes, connect};
+use super::nodes::{Node, Nodes};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
 use crate::format::{Style, format};
@@ -54,7 +54,7 @@ pub fn run(
         out.step(&fields, "");
     }
     out.begin()?;
-    let replies = each(&asked, |node| Ok(connect(&node.address, login)?.call(command)?));
+    let replies = each(&asked, |node| Ok(nodes.connect(node)?.call(command)?));
     let mut failed = Vec::new();
     for (node, reply) in asked.iter().zip(replies) {
         let (reply, text, error) = match reply {

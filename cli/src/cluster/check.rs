@@ -1,11 +1,14 @@
-//! `cluster check` and `cluster info`: what every node says, compared.
+//! `cluster check` and `cluster info`. `check` presents the verdict of CLUSTER EXPLAIN, and adds what differs between the nodes.
 
-use super::nodes::{Node, Nodes, call, describe, text};
-use super::refusal::Refusal;
+use super::explain::{self, Finding};
+use super::fleet::each;
+use super::nodes::{Node, Nodes, call, connect_member, describe, text};
 use super::versions::{self, Version};
+use super::whole::{self, sentences, signature};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Login};
 use proto::Slot;
+use std::collections::BTreeSet;
 
 pub fn info(address: &Address, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
@@ -35,148 +38,105 @@ pub fn short(id: &str) -> &str {
     &id[..id.len().min(8)]
 }
 
-pub fn check(address: &Address, login: &Login, out: &Output) -> Result<()> {
+pub fn check(address: &Address, is_strict: bool, login: &Login, out: &Output) -> Result<()> {
     let nodes = Nodes::load(address, login)?;
-    let (mut known, mut refusals) = (Vec::new(), Vec::new());
-    for node in &nodes.all {
-        let (version, refusal) = ask(&nodes, node);
-        refusals.extend(refusal.map(|refusal| (&node.address, refusal)));
-        show(node, version.as_ref(), out);
-        known.extend(version.map(|version| (node.address.to_string(), version)));
-    }
-    let mut found = look(&nodes)?;
-    found.warnings.extend(versions::difference(&known));
-    for (address, refusal) in refusals {
-        let list =
-            if matches!(refusal, Refusal::Unknown(_)) { &mut found.warnings } else { &mut found.problems };
-        list.push(format!("{address} {refusal}."));
-    }
-    for primary in nodes.primaries().filter(|node| !node.slots.is_empty()) {
-        if nodes.replicas_of(&primary.id).next().is_none() {
-            found
-                .warnings
-                .push(format!("{} has no replica, so nothing can replace it if it fails.", primary.address));
+    let (all, mut known, mut answering) = (Vec::from_iter(&nodes.all), Vec::new(), Vec::new());
+    let (mut problems, mut warnings, mut do_all_agree) = (Vec::new(), Vec::new(), true);
+    for (node, told) in all.iter().zip(each(&all, |node| Told::ask(node, login))) {
+        show(node, told.as_ref().ok().and_then(|told| told.version.as_ref()), out);
+        let told = match told {
+            Ok(told) => told,
+            Err(_) if node.is_failed() => continue,
+            Err(error) => {
+                let list = if node.slots.is_empty() { &mut warnings } else { &mut problems };
+                list.push(format!("{} ({}): {error}", node.address, short(&node.id)));
+                continue;
+            }
+        };
+        if told.slots != signature(&nodes.all) {
+            do_all_agree = false;
+            warnings.push(format!("{} describes the slots differently", node.address));
         }
+        warnings.extend(setup_warnings(&told.info));
+        known.extend(told.version.map(|version| (node.address.to_string(), version)));
+        answering.push(*node);
     }
-    found.warnings.iter().chain(&super::differences::find(&nodes)).for_each(|w| out.warn(w));
-    out.set("problems", found.problems.clone());
-    if found.problems.is_empty() {
-        out.say("[OK] All nodes agree about slots configuration.");
+    let verdict = explain::verdict(address, &nodes, login);
+    match &verdict {
+        Ok(findings) => {
+            // If an expired certificate keeps nodes from connecting, one that is stopped cannot rejoin.
+            let is_locked_out = is_strict && findings.iter().any(|f| f.code == "client-port");
+            let is_problem = |f: &&Finding| f.severity == "error" || is_locked_out && f.code == "certificate";
+            problems.extend(findings.iter().filter(is_problem).map(Finding::advice));
+            warnings.extend(
+                findings.iter().filter(|f| f.severity == "warning" || f.is_unknown()).map(Finding::advice),
+            );
+        }
+        Err(error) => warnings.push(format!("Refused commands were not checked: {}", error.reason())),
+    }
+    let is_covered = nodes.primaries().map(Node::slot_count).sum::<usize>() == Slot::COUNT;
+    if is_strict || verdict.is_err() || !is_covered && problems.is_empty() {
+        problems.extend(whole::lacks(&nodes));
+    }
+    warnings.extend(versions::difference(&known));
+    warnings.extend(super::differences::find(&nodes, &answering));
+    let mut said = BTreeSet::from_iter(&problems);
+    for warning in warnings.iter().filter(|warning| said.insert(warning)) {
+        out.warn(warning);
+    }
+    conclude(problems, do_all_agree, out)
+}
+
+fn conclude(problems: Vec<String>, do_all_agree: bool, out: &Output) -> Result<()> {
+    out.set("problems", problems.clone());
+    if problems.is_empty() {
+        if do_all_agree {
+            out.say("[OK] All nodes agree about slots configuration.");
+        }
         out.done(format!("All {} slots covered.", Slot::COUNT));
         return Ok(());
     }
-    found.problems.iter().for_each(|p| out.say(format!("[WARNING] {p}")));
-    let noun = if found.problems.len() == 1 { "problem" } else { "problems" };
-    Err(AdminError::Refused(format!("{} {noun} found", found.problems.len())))
+    problems.iter().for_each(|p| out.say(format!("[ERROR] {p}")));
+    let noun = if problems.len() == 1 { "problem" } else { "problems" };
+    Err(AdminError::Refused(format!("{} {noun} found", problems.len())))
 }
 
-/// A node's release, and what it refuses if it is a primary with slots.
-fn ask(nodes: &Nodes, node: &Node) -> (Option<Version>, Option<Refusal>) {
-    if node.is_failed() {
-        return (None, None);
-    }
-    let has_slots = node.is_primary() && !node.slots.is_empty();
-    match nodes.connect(node) {
-        Ok(mut client) => {
-            let refusal = if has_slots { Refusal::ask(&mut client) } else { None };
-            (Version::ask(&mut client), refusal)
-        }
-        Err(error) => (None, has_slots.then(|| Refusal::unknown(error))),
-    }
+/// What `check` compares between the nodes.
+struct Told {
+    version: Option<Version>,
+    slots: Vec<String>,
+    info: String,
 }
 
-/// What is wrong with a cluster, one sentence each.
-#[derive(Default)]
-pub struct Findings {
-    pub problems: Vec<String>,
-    /// Allowed, and no reason to fail.
-    pub warnings: Vec<String>,
-}
-
-/// Asks every node, and compares what they say.
-pub fn look(nodes: &Nodes) -> Result<Findings> {
-    let mut problems: Vec<String> = Vec::new();
-    let ours = signature(&nodes.all);
-    // The leader of the voters knows them; several nodes may say the same.
-    let mut unserved: std::collections::BTreeSet<String> = Default::default();
-    let (mut is_bus_open, mut is_sharing_pending) = (false, false);
-    let mut guests: std::collections::BTreeSet<String> = Default::default();
-    for node in nodes.all.iter() {
+impl Told {
+    fn ask(node: &Node, login: &Login) -> Result<Told> {
         if node.is_failed() {
-            problems.push(format!("{} ({}) has failed", node.address, short(&node.id)));
-            continue;
+            return Err(AdminError::Refused("it has failed".into()));
         }
-        match nodes.connect(node) {
-            Err(error) => problems.push(format!("{} ({}): {error}", node.address, short(&node.id))),
-            Ok(mut client) => {
-                if signature(&describe(&mut client)?) != ours {
-                    problems.push(format!("{} describes the slots differently", node.address));
-                }
-                let state = text(&mut client, &["CLUSTER", "INFO"])?;
-                if !state.contains("cluster_state:ok") {
-                    problems.push(format!("{} sees the cluster down", node.address));
-                }
-                unserved.extend(sentences(&state, "cluster_unserved_"));
-                guests.extend(sentences(&state, "cluster_guest_"));
-                is_bus_open |= state.contains("cluster_bus_open:yes");
-                is_sharing_pending |= state.contains("cluster_shares_users_and_functions:pending");
-                if state.contains("cluster_shares_users_and_functions:behind") {
-                    problems.push(format!("{} may lack the latest users and functions", node.address));
-                }
-                if state.contains("cluster_can_fail_over:no") {
-                    problems.push(format!(
-                        "{}: a failed primary would not be replaced automatically",
-                        node.address
-                    ));
-                }
-                if !node.is_primary()
-                    && !text(&mut client, &["INFO", "replication"])?.contains("master_link_status:up")
-                {
-                    problems.push(format!("replica {} has no link to its primary", node.address));
-                }
-            }
-        }
+        let mut client = connect_member(node, login, explain::PATIENCE)?;
+        let (slots, info) = (signature(&describe(&mut client)?), text(&mut client, &["CLUSTER", "INFO"])?);
+        Ok(Told { version: Version::ask(&mut client), slots, info })
     }
-    problems.extend(unserved);
-    let mut warnings: Vec<String> = guests.into_iter().collect();
-    if is_bus_open {
+}
+
+/// What CLUSTER INFO says of a set-up that is not finished.
+fn setup_warnings(info: &str) -> Vec<String> {
+    let mut warnings = Vec::from_iter(sentences(info, "cluster_guest_"));
+    if info.contains("cluster_bus_open:yes") {
         warnings.push(
             "Clients need a password, but whoever reaches the cluster bus can join the cluster. Set cluster-secret or \
              tls-cluster."
                 .into(),
         );
     }
-    if is_sharing_pending {
+    if info.contains("cluster_shares_users_and_functions:pending") {
         warnings.push(
             "Users and functions are not shared yet. CONFIG SET cluster-share-users-and-functions yes turns that on, or says \
              what prevents it."
                 .into(),
         );
     }
-    let open: Vec<String> = nodes.all.iter().flat_map(|n| n.open_slots.iter().cloned()).collect();
-    if !open.is_empty() {
-        problems.push(format!("slots are on their way: {}", open.join(" ")));
-    }
-    let covered: std::collections::BTreeSet<Slot> =
-        nodes.primaries().flat_map(|n| n.slots.iter().flat_map(|r| r.iter())).collect();
-    if covered.len() != Slot::COUNT {
-        problems.push(format!("{} of {} slots are covered", covered.len(), Slot::COUNT));
-    }
-    Ok(Findings { problems, warnings })
-}
-
-/// Who has which slots. Nodes that agree have the same.
-pub fn signature(nodes: &[Node]) -> Vec<String> {
-    let mut lines: Vec<String> = nodes.iter().map(|n| format!("{} {}", n.id, n.slots_text())).collect();
-    lines.sort();
-    lines
-}
-
-/// The sentences of CLUSTER INFO in numbered fields, such as those about shards that no node may serve.
-fn sentences<'a>(info: &'a str, prefix: &'a str) -> impl Iterator<Item = String> + 'a {
-    let fields = info.lines().filter_map(move |line| line.strip_prefix(prefix)?.split_once(':'));
-    let is_numbered = |name: &str| name.bytes().all(|b| b.is_ascii_digit());
-    fields.filter(move |(name, _)| is_numbered(name)).map(|(_, sentence)| sentence.trim().to_string())
+    warnings
 }
 
 fn show(node: &Node, version: Option<&Version>, out: &Output) {
@@ -198,15 +158,4 @@ fn show(node: &Node, version: Option<&Version>, out: &Output) {
     ];
     let version = version.map_or("version unknown".into(), Version::to_string);
     out.item("nodes", &fields, format!("{kind}: {} {}\n   {more}\n   {version}", node.id, node.address));
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn shards_that_wait_are_found_in_cluster_info() {
-        let info = "cluster_state:fail\r\ncluster_unserved_shards:1\r\n\
-                    cluster_unserved_0:Slots 0-99 are not served: they wait for 127.0.0.1:7000.\r\n";
-        let found: Vec<String> = super::sentences(info, "cluster_unserved_").collect();
-        assert_eq!(found, ["Slots 0-99 are not served: they wait for 127.0.0.1:7000."]);
-    }
 }

@@ -1,5 +1,6 @@
 //! `cluster create`: slots to primaries, all nodes together, replicas to primaries.
 
+use super::fleet::at_once;
 use super::nodes::{agree, call, connect, describe, text};
 use super::placement::{self, Place};
 use super::{AdminError, Output, Result, wait};
@@ -23,14 +24,15 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
         )));
     }
     let (mut clients, mut places) = (Vec::new(), Vec::new());
-    let mut ids = std::collections::BTreeMap::new();
+    let mut ids = Vec::new();
     for address in addresses {
         let mut client = connect(address, login)?;
         check_empty(&mut client)?;
         let id = text(&mut client, &["CLUSTER", "MYID"])?;
-        if let Some(first) = ids.insert(id.clone(), address) {
-            return Err(same_id(first, address, &id));
+        if let Some(first) = ids.iter().position(|known| *known == id) {
+            return Err(same_id(&addresses[first], address, &id));
         }
+        ids.push(id);
         places.push(Place::of(&mut client)?);
         clients.push(client);
     }
@@ -74,8 +76,11 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
     let first = &addresses[0];
     let bus_port = describe(&mut clients[0])?[0].bus_port.to_string();
     let (host, port) = (resolve(first)?, first.port.to_string());
-    for client in &mut clients[1..] {
-        call(client, &["CLUSTER", "MEET", &host, &port, &bus_port])?;
+    // The leader decides requests that come together in one version.
+    for met in
+        at_once(&mut clients[1..], |client| call(client, &["CLUSTER", "MEET", &host, &port, &bus_port]))
+    {
+        met?;
         bar.inc(1);
     }
     for client in &mut clients {
@@ -84,9 +89,9 @@ pub fn run(addresses: &[Address], replicas: usize, yes: bool, login: &Login, out
     for node in describe(&mut clients[0])?.iter().filter(|n| !n.is("myself")) {
         agree(&mut clients[0], node)?;
     }
-    for i in primaries..addresses.len() {
-        let of = text(&mut clients[primary_of[i - primaries]], &["CLUSTER", "MYID"])?;
-        call(&mut clients[i], &["CLUSTER", "REPLICATE", &of])?;
+    let replicas = clients[primaries..].iter_mut().zip(&primary_of);
+    for followed in at_once(replicas, |(client, of)| call(client, &["CLUSTER", "REPLICATE", &ids[*of]])) {
+        followed?;
         bar.inc(1);
     }
     for client in &mut clients {

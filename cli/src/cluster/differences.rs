@@ -13,8 +13,8 @@ const SENTENCES_MAX: usize = 20;
 type Texts = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A sentence for each difference. Nodes that cannot be reached are a problem that `check` names by itself.
-pub fn find(nodes: &Nodes) -> Vec<String> {
-    let living = || nodes.all.iter().filter(|node| !node.is_failed());
+pub fn find(nodes: &Nodes, answering: &[&Node]) -> Vec<String> {
+    let living = || answering.iter().copied();
     // A shard gets the libraries with its first slots.
     let has_slots = |node: &&Node| {
         nodes.find(node.primary.as_ref().unwrap_or(&node.id)).is_ok_and(|primary| !primary.slots.is_empty())

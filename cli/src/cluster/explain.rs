@@ -2,12 +2,17 @@
 //! remedy. The nodes find it out (CLUSTER EXPLAIN); here it becomes sentences.
 
 use super::fields::Map;
+use super::fleet::each;
 use super::history::time;
-use super::nodes::{Nodes, connect};
+use super::nodes::{Node, Nodes, connect, connect_member};
 use super::{AdminError, Output, Result};
 use crate::client::{Address, Client, Login, is_unknown_command};
 use proto::Slot;
 use proto::resp::Value;
+use std::time::Duration;
+
+/// A node that needs longer for an answer counts as silent. Choice: the usual timeout of client libraries.
+pub const PATIENCE: Duration = Duration::from_secs(5);
 
 /// What is asked about.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,14 +41,47 @@ pub struct Finding {
 }
 
 pub fn run(address: &Address, about: &About, login: &Login, out: &Output) -> Result<()> {
-    let words = words(about, &Nodes::load(address, login)?)?;
-    let findings = ask(&mut connect(address, login)?, &words)?;
+    let nodes = Nodes::load(address, login)?;
+    let findings = match about {
+        About::Everything => verdict(address, &nodes, login)?,
+        _ => ask(&mut connect(address, login)?, &words(about, &nodes)?)?,
+    };
     show(&findings, out);
     match findings.iter().filter(|f| f.severity == "error").count() {
         0 => Ok(()),
         1 => Err(AdminError::Refused("1 error found".into())),
         errors => Err(AdminError::Refused(format!("{errors} errors found"))),
     }
+}
+
+/// All findings of the node at `address`. Primaries that it could not query are asked directly.
+pub fn verdict(address: &Address, nodes: &Nodes, login: &Login) -> Result<Vec<Finding>> {
+    let mut findings = ask(&mut connect(address, login)?, &[])?;
+    let is_about = |finding: &Finding, node: &Node| finding.subject == node.address.to_string();
+    let is_unknown = |node: &&Node| findings.iter().any(|f| f.is_unknown() && is_about(f, node));
+    let unknown = Vec::from_iter(nodes.primaries().filter(|node| !node.slots.is_empty()).filter(is_unknown));
+    let answers = each(&unknown, |node| ask(&mut connect_member(node, login, PATIENCE)?, &[]));
+    for (node, answer) in unknown.into_iter().zip(answers) {
+        match answer {
+            Ok(own) => {
+                findings.extend(own.into_iter().filter(|f| f.severity == "error" && is_about(f, node)))
+            }
+            Err(error) => findings.push(Finding {
+                severity: "error".into(),
+                code: "client-port".into(),
+                subject: node.address.to_string(),
+                text: format!(
+                    "The primary {} does not serve this tool either: {}",
+                    node.address,
+                    error.reason()
+                ),
+                since_ms: 0,
+                remedy: String::new(),
+            }),
+        }
+    }
+    findings.sort_by_key(|finding| finding.severity != "error");
+    Ok(findings)
 }
 
 /// The arguments of CLUSTER EXPLAIN. Nodes may be named by the beginning of their id, or by their address.
@@ -61,10 +99,9 @@ fn words(about: &About, nodes: &Nodes) -> Result<Vec<String>> {
 pub fn ask(client: &mut Client, about: &[String]) -> Result<Vec<Finding>> {
     let words = ["CLUSTER", "EXPLAIN"].into_iter().chain(about.iter().map(String::as_str));
     match client.call(&words.collect::<Vec<_>>())? {
-        Value::Error(text) if is_unknown_command(&text) => Err(AdminError::Refused(format!(
-            "{} runs a version without CLUSTER EXPLAIN. See shoal-cli cluster check",
-            client.address
-        ))),
+        Value::Error(text) if is_unknown_command(&text) => {
+            Err(AdminError::Refused(format!("{} runs a version without CLUSTER EXPLAIN", client.address)))
+        }
         Value::Error(text) => Err(AdminError::Refused(format!("{}: {text}", client.address))),
         reply => Ok(parse(&reply)),
     }
@@ -104,6 +141,11 @@ pub fn show(findings: &[Finding], out: &Output) {
 }
 
 impl Finding {
+    /// It says that a node has not told what it refuses.
+    pub fn is_unknown(&self) -> bool {
+        ["client-port", "full-unknown"].contains(&self.code.as_str())
+    }
+
     /// `[ERROR] Slots 0-99 are not served, since 24 Dec 2026 02:00:00.000.`, and the remedy on its own line.
     fn sentence(&self) -> String {
         format!("[{}] {}", self.severity.to_uppercase(), self.advice())

@@ -26,11 +26,21 @@ pub fn run(address: &Address, force: bool, takeover: bool, login: &Login, out: &
     ];
     out.step(&fields, "");
     out.begin()?;
+    let mut role = text(&mut client, &["INFO", "replication"])?;
+    let has_link = |role: &str| role.contains("master_link_status:up");
+    // After a restore of most voters, a takeover leaves the shard to its most complete copy.
+    let may_follow = takeover && !has_link(&role);
     call(&mut client, &words)?;
     // A forced one happens when the primary's lease is over.
     wait("the replica to become primary", Duration::from_secs(60), || {
-        Ok(text(&mut client, &["INFO", "replication"])?.contains("role:master"))
+        role = text(&mut client, &["INFO", "replication"])?;
+        Ok(role.contains("role:master") || may_follow && has_link(&role))
     })?;
-    out.done(format!("{address} is primary."));
+    let outcome = if has_link(&role) {
+        "follows a primary with a copy that is at least as complete"
+    } else {
+        "is primary"
+    };
+    out.done(format!("{address} {outcome}."));
     Ok(())
 }

@@ -32,6 +32,7 @@ mod table;
 pub(crate) mod verify;
 mod versions;
 mod watch;
+mod whole;
 
 use crate::client::{Address, ClientError, Login};
 use crate::connection::{Before, ConnectionOptions, Help, Target};
@@ -125,10 +126,13 @@ enum Sub {
         #[arg(long)]
         yes: bool,
     },
-    /// Checks whether all nodes agree, all slots are covered, and a failover would succeed.
+    /// Fails if clients are refused, as `explain` does. Warns of risks, and of what differs between the nodes.
     Check {
         #[command(flatten)]
         at: At,
+        /// Also fail unless all nodes answer and agree, all replicas have their link, and a failover would succeed.
+        #[arg(long)]
+        strict: bool,
     },
     /// Compares each replica with its primary, and each index with its keys. Names the keys that differ.
     ///
@@ -437,7 +441,7 @@ impl Sub {
         let entry = |node: Option<Address>| node.map_or_else(|| nodes::tcp_address(server, login), Ok);
         match self {
             Sub::Create { nodes, replicas, yes } => create::run(&nodes, replicas, yes, login, out),
-            Sub::Check { at } => check::check(&entry(at.node)?, login, out),
+            Sub::Check { at, strict } => check::check(&entry(at.node)?, strict, login, out),
             Sub::Verify { at, options } => verify::run(&entry(at.node)?, &options, login, out),
             Sub::Explain { at, shard, loss, loss_zone } => {
                 let zone = loss_zone.map(explain::About::LossOfZone);

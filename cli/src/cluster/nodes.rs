@@ -91,7 +91,7 @@ pub fn parse_line(line: &str, asked: &Address) -> Option<Node> {
 
 /// Connections to a cluster, by way of one of its nodes.
 pub struct Nodes {
-    login: Login,
+    pub(super) login: Login,
     pub all: Vec<Node>,
 }
 
@@ -105,6 +105,23 @@ pub fn connect(address: &Address, login: &Login) -> Result<Client> {
 /// As [`connect`], with another bound.
 pub fn connect_within(address: &Address, login: &Login, time: Duration) -> Result<Client> {
     Ok(Client::connect_within(address, login, time)?)
+}
+
+/// As [`connect_within`]. Fails if the server there says that it is another node, or none of a cluster.
+pub(super) fn connect_member(node: &Node, login: &Login, time: Duration) -> Result<Client> {
+    let mut client = connect_within(&node.address, login, time)?;
+    let is_another = match client.call(&["CLUSTER", "MYID"])? {
+        // It may be loading, or the user may lack this command.
+        Value::Error(text) => text.contains("cluster support disabled"),
+        id => id.as_text() != Some(&node.id),
+    };
+    if is_another {
+        return Err(AdminError::Refused(format!(
+            "another node than {} answers at {}",
+            node.id, node.address
+        )));
+    }
+    Ok(client)
 }
 
 /// A command's reply; an error reply is an error.
@@ -267,7 +284,7 @@ impl Nodes {
         Ok(found)
     }
     pub fn connect(&self, node: &Node) -> Result<Client> {
-        connect(&node.address, &self.login)
+        connect_member(node, &self.login, PATIENCE)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whether a node refuses commands on its keys, as with OOM or NOREPLICAS, for `cluster check` and `cluster watch`.
+//! A node's own verdict of what it refuses, for `cluster watch`.
 
 use super::fields::Map;
 use super::table::one_line;
@@ -8,6 +8,7 @@ use std::fmt;
 
 /// What a node refuses, and why.
 pub enum Refusal {
+    Some(String),
     Writes(String),
     All(String),
     /// The node has not told, for this reason.
@@ -29,7 +30,7 @@ impl Refusal {
         }
     }
 
-    pub fn unknown(cause: impl fmt::Display) -> Refusal {
+    fn unknown(cause: impl fmt::Display) -> Refusal {
         Refusal::Unknown(one_line(cause.to_string().trim_end_matches('.')))
     }
 
@@ -37,7 +38,10 @@ impl Refusal {
         let state = Map::of(state);
         let why = state.text("refuses_because");
         match state.text("refuses").as_str() {
-            "" => None,
+            "" => {
+                let first = Map::of(state.get("findings")?.as_list()?.first()?);
+                (first.text("refuses") == "some").then(|| Refusal::Some(first.text("cause")))
+            }
             "writes" => Some(Refusal::Writes(why)),
             _ => Some(Refusal::All(why)),
         }
@@ -47,6 +51,7 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Refusal::Some(why) => write!(f, "refuses some commands: {why}"),
             Refusal::Writes(why) => write!(f, "refuses writes: {why}"),
             Refusal::All(why) => write!(f, "serves no keys: {why}"),
             Refusal::Unknown(why) => write!(f, "was not checked for refused writes: {why}"),

@@ -3,8 +3,8 @@
 //!
 //! Invariant: no node ends while another one is away, or while `cluster check` finds a problem.
 
-use super::check::look;
 use super::nodes::{Node, Nodes, check_id, connect, field, ranges_text, setting, text};
+use super::whole;
 use super::{AdminError, Output, Result, wait};
 use crate::client::{Address, Client, ClientError, Login, is_late};
 use jiff::Timestamp;
@@ -47,7 +47,7 @@ pub fn run(address: &Address, plan: &Plan, login: &Login, out: &Output) -> Resul
     let (mut nodes, mut problems) = (Nodes::load(address, login)?, Vec::new());
     let is_whole = wait("", SETTLED, || {
         nodes = Nodes::load(address, login)?;
-        problems = look(&nodes)?.problems;
+        problems = whole::lacks(&nodes);
         Ok(problems.is_empty())
     });
     if is_whole.is_err() {
@@ -284,7 +284,7 @@ impl Restart<'_> {
     fn wait_until_whole(&self) -> Result<()> {
         self.wait(&mut String::new(), |reason| {
             let nodes = self.nodes()?;
-            let mut problems = look(&nodes)?.problems;
+            let mut problems = whole::lacks(&nodes);
             if !self.has_leader(&nodes)? {
                 problems.push("the voters have not chosen a leader yet".into());
             }

@@ -2,7 +2,7 @@
 
 use super::fleet::each;
 use super::moves::{self, Migration};
-use super::nodes::{Node, connect_within, describe, field, text};
+use super::nodes::{Node, connect_member, connect_within, describe, field, text};
 use super::refusal::Refusal;
 use super::table::{one_line, table};
 use super::{AdminError, Output, Result, interrupt::Interrupt};
@@ -163,7 +163,7 @@ struct Sample {
 
 impl Sample {
     fn take(node: &Node, login: &Login) -> Result<Sample> {
-        let mut client = connect_within(&node.address, login, PATIENCE)?;
+        let mut client = connect_member(node, login, PATIENCE)?;
         let info = text(&mut client, &["INFO"])?;
         let moves = if node.is_primary() { moves::list_if_known(&mut client)? } else { Vec::new() };
         let has_keys = !node.is_primary() || !node.slots.is_empty();
@@ -262,7 +262,17 @@ impl Watch<'_> {
             .filter(|(node, sample)| !node.is_failed() && sample.as_ref().is_some_and(Sample::serves_keys));
         let served: usize = serving.map(|(node, _)| node.slot_count()).sum();
         let silent = if silent > 0 { format!(", {silent} silent") } else { String::new() };
-        let head = format!("{} nodes{silent}, {served} of {} slots served", nodes.len(), proto::Slot::COUNT);
+        let refuses_writes = |sample: &Sample| matches!(sample.refusal, Some(Refusal::Writes(_)));
+        let read_only =
+            nodes.iter().zip(samples).filter(|(_, sample)| sample.as_ref().is_some_and(refuses_writes));
+        let read_only: usize = read_only.map(|(node, _)| node.slot_count()).sum();
+        let read_only =
+            if read_only > 0 { format!(", {read_only} of them only for reads") } else { String::new() };
+        let head = format!(
+            "{} nodes{silent}, {served} of {} slots served{read_only}",
+            nodes.len(),
+            proto::Slot::COUNT
+        );
         let refusals = nodes.iter().zip(samples).filter_map(|(node, sample)| {
             Some(format!("{} {}.", node.address, sample.as_ref()?.refusal.as_ref()?))
         });

@@ -214,10 +214,18 @@ impl Core {
         next.voters = self.takeover_voters(&old);
         let ver = next.ver;
         let taken = next.shard_mut(shard).expect("the caller's own");
-        if taken.primary != me {
+        // D20 chooses the copy if this one has been restored and the whole shard runs: only the votes are missing then.
+        let lacks_only_votes = self.data_policy.is_restored
+            && self.followed.is_none()
+            && taken.members.iter().all(|m| self.membership.is_online(*m));
+        if taken.primary != me && !lacks_only_votes {
             super::promote(taken, me, ver);
             taken.lossy = true;
             taken.in_sync = vec![InSync { node: me.node, generation: self.record.generation }];
+            let others =
+                taken.members.iter().copied().filter(|m| *m != me.node).take(old.room_for_settings());
+            let others = Vec::from_iter(others);
+            next.pass_over(&others, self.position.offset);
         }
         next.check().expect("a takeover keeps the topology sound");
         self.record.promised = ballot;

@@ -121,8 +121,12 @@ impl Core {
     }
 
     /// What a decision means for guests.
-    pub(crate) fn note_guests(&self, next: &mut Topology, pending: &Pending) -> Result<(), Refusal> {
-        let old = &self.record.topology;
+    pub(crate) fn note_guests(
+        &self,
+        old: &Topology,
+        next: &mut Topology,
+        pending: &Pending,
+    ) -> Result<(), Refusal> {
         next.forget_guests();
         match &pending.request {
             Request::Join(join) if self.config.has_guests && next.member(join.member.id).is_some() => {

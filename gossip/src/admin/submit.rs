@@ -376,7 +376,10 @@ impl Core {
     #[doc(hidden)]
     pub fn given_up(&self, request: &Request) -> Vec<SlotRange> {
         let topo = &self.record.topology;
-        let Some(mine) = topo.tenure_of(self.me()) else { return Vec::new() };
+        let Some(mine) = self.shard_of(self.record.node).filter(|s| s.primary.node == self.record.node)
+        else {
+            return Vec::new();
+        };
         match request {
             Request::DelSlots { slots, .. } => topo.among(slots, mine.id),
             Request::FlushSlots { node } if *node == self.record.node => topo.slots_of(mine.id),

@@ -1,9 +1,10 @@
 //! Who could take a primary's role by a planned hand-over.
 
-use super::Vitals;
+use super::{CopyState, Vitals};
 use crate::core::Core;
 use crate::topology::Shard;
 use proto::{Mono, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// A replica repeats once a period that it is ill. Its primary believes that for so many periods.
@@ -13,6 +14,7 @@ const BELIEVED_PERIODS: u32 = 3;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
     Silent,
+    Loading,
     NoFailover,
     NotInSync,
     NoCopy,
@@ -25,6 +27,7 @@ impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Unfit::Silent => "does not answer",
+            Unfit::Loading => "is loading its data",
             Unfit::NoFailover => "has cluster-replica-no-failover yes or replica-priority 0",
             Unfit::NotInSync => "is not in the in-sync set",
             Unfit::NoCopy => {
@@ -43,13 +46,15 @@ impl Core {
         let topo = &self.record.topology;
         if !self.membership.is_online(node) {
             Some(Unfit::Silent)
+        } else if self.is_member_loading(node) {
+            Some(Unfit::Loading)
         } else if topo.is_guest(node) {
             Some(Unfit::Guest)
         } else if topo.member(node).is_none_or(|m| m.no_failover) {
             Some(Unfit::NoFailover)
         } else if shard.strict && !shard.in_sync.iter().any(|copy| copy.node == node) {
             Some(Unfit::NotInSync)
-        } else if self.is_without_copy(node) {
+        } else if self.copy_state(node) == CopyState::Lacking {
             Some(Unfit::NoCopy)
         } else {
             None
@@ -68,7 +73,7 @@ impl Core {
     }
 
     pub(super) fn note_replica_vitals(&mut self, now: Mono, from: NodeId, vitals: Vitals) {
-        let Some(shard) = self.record.topology.shard_of(self.record.node) else { return };
+        let Some(shard) = self.shard_of(self.record.node).cloned() else { return };
         self.ill_replicas.retain(|node, _| *node != from && shard.members.contains(node));
         if !vitals.is_well() && shard.members.contains(&from) {
             self.ill_replicas.insert(from, now);
@@ -97,13 +102,17 @@ impl Core {
         let fit = others.filter(|m| is_there(m) && self.unfit(shard, *m).is_none());
         let reached = |m: NodeId| self.membership.peer(m).map_or(self.position.offset.0, |p| p.offset);
         // Where fewest primaries are, then who is furthest.
-        fit.min_by_key(|m| (self.primaries_in(topo.zone_of(*m)), std::cmp::Reverse(reached(*m)), *m))
+        let by_zone = if zone.is_none() { self.primaries_by_zone() } else { BTreeMap::new() };
+        fit.min_by_key(|m| (by_zone.get(topo.zone_of(*m)), std::cmp::Reverse(reached(*m)), *m))
     }
 
-    /// Primaries with slots in a zone.
-    pub(crate) fn primaries_in(&self, zone: &str) -> usize {
-        let topo = &self.record.topology;
-        let served = topo.shards.iter().filter(|s| topo.has_slots(s.id));
-        served.filter(|s| topo.zone_of(s.primary.node) == zone).count()
+    /// Primaries with slots. Zones without any are left out.
+    pub(crate) fn primaries_by_zone(&self) -> BTreeMap<&str, usize> {
+        let (topo, mut counts) = (&self.record.topology, BTreeMap::new());
+        let served = BTreeSet::from_iter(topo.owners.iter().map(|owned| owned.shard));
+        for shard in served.into_iter().filter_map(|id| topo.shard(id)) {
+            *counts.entry(topo.zone_of(shard.primary.node)).or_default() += 1;
+        }
+        counts
     }
 }

@@ -11,8 +11,9 @@ use crate::marks::Mark;
 use crate::quorum::Role;
 use crate::topology::{SETTINGS_MAX, Topology};
 use crate::wire::Message;
+use proto::view::Health;
 use proto::{Epoch, Mono, NodeId, Now, ShardId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ use std::time::Duration;
 pub(crate) struct Care {
     /// What nodes that are ill have said of themselves.
     ills: BTreeMap<NodeId, Vitals>,
-    /// Replicas that have said that they have no copy with which they could take over.
-    without_copy: BTreeSet<NodeId>,
+    /// What members have last said of their copies, unless these are usable.
+    copies: BTreeMap<NodeId, CopyState>,
     /// Since when those that rest have been well.
     well: BTreeMap<NodeId, Mono>,
     /// V5: nothing is done before.
@@ -39,12 +40,30 @@ pub(crate) struct Care {
     pub well_since: Option<Mono>,
 }
 
+/// The first number of `Vitals`. Leaders below feature level 8 know only 1.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CopyState {
+    Usable = 0,
+    /// A failover would not accept it (D18, D19).
+    Lacking = 1,
+    /// A19
+    Loading = 2,
+}
+
+impl CopyState {
+    pub fn read(number: u32) -> CopyState {
+        let known =
+            [CopyState::Lacking, CopyState::Loading].into_iter().find(|state| *state as u32 == number);
+        known.unwrap_or(CopyState::Usable)
+    }
+}
+
 impl Care {
     /// `after`: when this leader may act first. It does not know what happened before it led.
     pub fn new(after: Mono) -> Care {
         Care {
             ills: BTreeMap::new(),
-            without_copy: BTreeSet::new(),
+            copies: BTreeMap::new(),
             well: BTreeMap::new(),
             next_act: after,
             asked: BTreeMap::new(),
@@ -82,24 +101,40 @@ impl Core {
         }
     }
 
-    fn repeat_vitals(&mut self, now: Mono) {
+    pub(crate) fn repeat_vitals(&mut self, now: Mono) {
         self.next_vitals = now;
         self.vitals_until = now + self.times.vitals_period * REPEATS;
     }
 
-    /// Whether a replica is known to have no copy that a failover would accept (D18, D19). Only the leader knows that of others.
-    pub(crate) fn is_without_copy(&self, node: NodeId) -> bool {
-        if node == self.record.node {
-            return self.reports_no_copy;
+    /// Only the leader knows that of others.
+    pub(crate) fn copy_state(&self, node: NodeId) -> CopyState {
+        let is_own = node == self.record.node;
+        match &self.role {
+            _ if is_own && self.is_loading => CopyState::Loading,
+            _ if is_own && self.reports_no_copy => CopyState::Lacking,
+            Role::Leader(leader) if !is_own => {
+                leader.care.copies.get(&node).copied().unwrap_or(CopyState::Usable)
+            }
+            _ => CopyState::Usable,
         }
-        matches!(&self.role, Role::Leader(leader) if leader.care.without_copy.contains(&node))
+    }
+
+    /// Whether a member answers, and has yet to load its data.
+    pub(crate) fn is_member_loading(&self, node: NodeId) -> bool {
+        self.copy_state(node) == CopyState::Loading && self.membership.health(node) != Health::Failed
+    }
+
+    pub(crate) fn send_vitals(&self, to: NodeId, out: &mut Vec<Effect>) {
+        let mut numbers = [0; 8];
+        numbers[0] = self.copy_state(self.record.node) as u32;
+        self.send(to, Message::Vitals { bits: self.vitals.0, numbers }, out);
     }
 
     /// In a strict shard the in-sync set tells instead.
     fn judge_own_copy(&mut self, now: Mono) {
         let (topo, me) = (&self.record.topology, self.record.node);
         let lacks_copy = !self.has_current_copy(now)
-            && topo.shard_of(me).is_some_and(|s| s.primary.node != me && !s.strict && topo.has_slots(s.id));
+            && self.shard_of(me).is_some_and(|s| s.primary.node != me && !s.strict && topo.has_slots(s.id));
         self.no_copy_since = lacks_copy.then(|| self.no_copy_since.unwrap_or(now));
         let reports_no_copy = self.no_copy_since.is_some_and(|since| now >= since + FIRST_SYNC);
         if reports_no_copy != self.reports_no_copy {
@@ -116,25 +151,31 @@ impl Core {
             return;
         }
         let Some(leader) = self.leader() else { return };
-        let is_said = self.vitals.is_well() && !self.reports_no_copy && now.mono >= self.vitals_until;
+        let is_usable = self.copy_state(self.record.node) == CopyState::Usable;
+        let is_said = self.vitals.is_well() && is_usable && now.mono >= self.vitals_until;
         self.next_vitals = now.mono + self.times.vitals_period * if is_said { REPEATS } else { 1 };
         let me = self.record.node;
         let primary = self.record.topology.shard_of(me).map(|shard| shard.primary.node);
         let primary = primary.filter(|node| *node != leader && !self.vitals.is_well());
-        let mut numbers = [0; 8];
-        numbers[0] = self.reports_no_copy.into();
         for node in std::iter::once(leader).chain(primary).filter(|node| *node != me) {
-            self.send(node, Message::Vitals { bits: self.vitals.0, numbers }, out);
+            self.send_vitals(node, out);
         }
     }
 
-    pub(crate) fn on_vitals(&mut self, now: Mono, from: NodeId, vitals: Vitals, is_without_copy: bool) {
+    pub(crate) fn on_vitals(&mut self, now: Mono, from: NodeId, vitals: Vitals, copy: CopyState) {
         self.note_replica_vitals(now, from, vitals);
+        if self.copy_state(from) == CopyState::Loading
+            && copy != CopyState::Loading
+            && let Some(shard) = self.shard_of(from)
+        {
+            // A19: it is asked for its position before its silence counts.
+            self.forget_collecting(shard.id);
+        }
         let Role::Leader(leader) = &mut self.role else { return };
-        if is_without_copy {
-            leader.care.without_copy.insert(from);
+        if copy == CopyState::Usable {
+            leader.care.copies.remove(&from);
         } else {
-            leader.care.without_copy.remove(&from);
+            leader.care.copies.insert(from, copy);
         }
         if vitals.is_well() {
             leader.care.ills.remove(&from);
@@ -161,7 +202,7 @@ impl Core {
     pub(crate) fn judge_ills(&mut self, now: Now, topo: &Topology, out: &mut Vec<Effect>) -> bool {
         let Role::Leader(leader) = &mut self.role else { return false };
         leader.care.ills.retain(|node, _| topo.member(*node).is_some());
-        leader.care.without_copy.retain(|node| topo.member(*node).is_some());
+        leader.care.copies.retain(|node, _| topo.member(*node).is_some());
         if self.let_return(now, topo, out) {
             return true;
         }

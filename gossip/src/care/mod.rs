@@ -15,7 +15,7 @@ mod roles;
 mod vitals;
 
 pub(crate) use heir::Unfit;
-pub(crate) use judge::Care;
+pub(crate) use judge::{Care, CopyState};
 pub use rest::{Drained, Rest, drain_setting};
 pub use vitals::{Pulse, Sample, Vitals};
 

@@ -105,7 +105,9 @@ impl Topology {
     pub(crate) fn forget_care(&mut self) {
         let members: Vec<String> = self.members.iter().map(|m| m.id.to_string()).collect();
         let names_nobody = |name: &str| {
-            let node = name.strip_prefix(CARE).or_else(|| name.strip_prefix(DRAIN_NODE));
+            let node = [CARE, DRAIN_NODE, crate::quorum::PASSED_OVER]
+                .iter()
+                .find_map(|prefix| name.strip_prefix(prefix));
             node.is_some_and(|node| !members.iter().any(|m| m == node))
         };
         self.settings.retain(|(name, _)| !names_nobody(name));

@@ -115,10 +115,11 @@ impl Core {
         if zones.len() < 2 {
             return None;
         }
-        let served = topo.shards.iter().filter(|s| topo.has_slots(s.id));
-        served.into_iter().find_map(|shard| {
-            let here = self.primaries_in(topo.zone_of(shard.primary.node));
-            let target = zones.iter().filter(|z| self.primaries_in(z) + 2 <= here);
+        let by_zone = self.primaries_by_zone();
+        let primaries_in = |zone: &str| by_zone.get(zone).copied().unwrap_or(0);
+        topo.shards.iter().find_map(|shard| {
+            let here = primaries_in(topo.zone_of(shard.primary.node));
+            let target = zones.iter().filter(|z| primaries_in(z) + 2 <= here && topo.has_slots(shard.id));
             target.into_iter().find_map(|zone| Some((shard.id, self.heir(shard, Some(zone))?)))
         })
     }

@@ -187,7 +187,11 @@ impl Report<'_> {
             let name = self.topo.place_of(member.id);
             if let Some(at) = self.core.membership().failed_since(member.id) {
                 let since = self.wall_ms(at);
-                let remedy = format!("shoal-cli cluster del-node {} {}", self.here(), member.id);
+                let led = self.core.shard_of(member.id).filter(|shard| shard.primary.node == member.id);
+                let mut remedy = String::new();
+                if self.core.has_quorum() && !led.is_some_and(|shard| self.topo.has_slots(shard.id)) {
+                    remedy = format!("shoal-cli cluster del-node {} {}", self.here(), member.id);
+                }
                 let text = format!("{name} does not answer. Start it, or remove it if it is lost for good");
                 let finding = self.add(Severity::Warning, "node-down", &name, text);
                 (finding.since_ms, finding.remedy) = (since, remedy);

@@ -87,7 +87,20 @@ impl Report<'_> {
                 (true, true) => format!("shoal-cli cluster fix {}", self.here()),
                 (true, false) => String::new(),
             };
-            let text = super::unserved(self.topo, wait);
+            let loading =
+                Vec::from_iter(wait.awaited.iter().copied().filter(|m| self.core.is_member_loading(*m)));
+            if !loading.is_empty() {
+                let text = format!(
+                    "{subject} are not served while data are being loaded at {}",
+                    self.names(&loading)
+                );
+                self.add(Severity::Error, "loading", subject, text);
+                return true;
+            }
+            let mut text = super::unserved(self.topo, wait);
+            if let Some(best) = self.core.furthest_copy(shard).filter(|_| wait.refused.len() > 1) {
+                text += &format!(" Of these, {} has the most writes.", self.topo.place_of(best));
+            }
             self.add(Severity::Error, "no-copy", subject, text).remedy = remedy;
             return true;
         }

@@ -20,10 +20,21 @@ impl Report<'_> {
         let (count, needed) = (topo.voters.len(), topo.majority());
         let silent: Vec<NodeId> = topo.voters.iter().filter(|v| !core.can_vote(v)).map(|v| v.node).collect();
         let answering = count - silent.len();
-        if answering < needed {
+        let restored =
+            Vec::from_iter(silent.iter().copied().filter(|node| core.membership().is_online(*node)));
+        if answering < needed && restored.len() == silent.len() {
+            let text = format!(
+                "{answering} of {count} votes count; {needed} are needed. {} run on restored or new files, and have lost their votes. \
+                 Send CLUSTER FAILOVER TAKEOVER to one of them",
+                self.names(&restored)
+            );
+            self.add(Severity::Error, "no-majority", "cluster", text).remedy =
+                "CLUSTER FAILOVER TAKEOVER".into();
+        } else if answering < needed {
             let text = format!(
                 "{answering} of {count} voters answer; {needed} are needed. No node can take the place of a primary that fails. \
-                 {} must come back. If they are lost for good, send CLUSTER FAILOVER TAKEOVER to a node that is to go on",
+                 {} must come back. If they run, this node is cut off: check the network, cluster-secret and TLS. \
+                 If they are lost for good, send CLUSTER FAILOVER TAKEOVER to a node that is to go on",
                 self.names(&silent)
             );
             self.add(Severity::Error, "no-majority", "cluster", text).remedy =

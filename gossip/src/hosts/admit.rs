@@ -136,7 +136,8 @@ impl Core {
             self.hosts.retired.insert((packet.from, store));
         }
         self.answer_claims(packet.from, is_settled.then_some(&packet.message));
-        let knew_us = self.hosts.accepted.get(&packet.from).is_some_and(|p| p.run == run && p.knows_us);
+        let same = self.hosts.accepted.get(&packet.from).filter(|known| known.run == run);
+        let knew_us = same.is_some_and(|known| known.knows_us);
         let process = Process {
             store: packet.store,
             boot: packet.boot,
@@ -144,6 +145,9 @@ impl Core {
             address,
             source: source.map(String::from),
             listed: BusAddress::of(listed),
+            first_heard: same
+                .filter(|known| known.boot == packet.boot)
+                .map_or(now, |known| known.first_heard),
             heard: now,
             stage,
             shape: envelope.and_then(|e| e.shape),
@@ -152,6 +156,7 @@ impl Core {
             // Earlier releases accept any process.
             knows_us: knew_us || envelope.is_none() || self.verdict_in(packet) == Some(Verdict::Accepted),
         };
+        self.hosts.changes += u64::from(same.is_none_or(|known| known.address != process.address));
         self.hosts.accepted.insert(packet.from, process);
     }
 

@@ -16,7 +16,9 @@ impl Core {
         }
         self.hosts.next_round = now.mono + self.times.leader_period;
         let (topo, patience) = (self.record.topology.clone(), self.times.wait * 3);
-        self.hosts.accepted.retain(|node, _| topo.member(*node).is_some());
+        if std::mem::replace(&mut self.hosts.pruned_at, self.hash) != self.hash {
+            self.hosts.accepted.retain(|node, _| topo.member(*node).is_some());
+        }
         self.hosts
             .claims
             .retain(|(node, _), claim| topo.member(*node).is_some() && now.mono < claim.heard + patience);

@@ -22,6 +22,9 @@ pub(crate) struct Hosts {
     /// A member that was not heard yet has been silent since then.
     began: Mono,
     accepted: BTreeMap<NodeId, Process>,
+    /// The hash of the topology by which former members were last removed from these.
+    pruned_at: u64,
+    changes: u64,
     /// By node and run.
     claims: BTreeMap<(NodeId, u64), Claim>,
     /// Stores that members have given up by H7. The same snapshot may be put back again.
@@ -48,6 +51,7 @@ struct Process {
     source: Option<String>,
     /// What the topology said when it was heard. An address that was decided since is the newer one.
     listed: BusAddress,
+    first_heard: Mono,
     heard: Mono,
     stage: Stage,
     shape: Option<Shape>,
@@ -105,6 +109,18 @@ impl Core {
         self.hosts.accepted.get(&node)?.run
     }
 
+    /// Since when the present process of a member is known to run.
+    pub(crate) fn known_since(&self, node: NodeId) -> Option<Mono> {
+        let own = (node == self.record.node).then_some(self.hosts.began);
+        own.or_else(|| Some(self.hosts.accepted.get(&node)?.first_heard))
+    }
+
+    /// Grows when a member is heard as another process, or at another address.
+    #[doc(hidden)]
+    pub fn process_changes(&self) -> u64 {
+        self.hosts.changes
+    }
+
     pub(crate) fn addressee(&self, node: NodeId) -> Addressee {
         let verdict = self.run_of(node).map(|run| (run, Verdict::Accepted));
         Addressee { node, address: self.bus_address(node).unwrap_or_default(), verdict }
@@ -143,11 +159,7 @@ impl Core {
     /// Whether a member has a copy from the present term of its shard, as it said last.
     pub(crate) fn has_copy(&self, node: NodeId) -> bool {
         if node == self.record.node {
-            return self
-                .record
-                .topology
-                .shard_of(node)
-                .is_some_and(|shard| shard.epoch == self.position.epoch);
+            return self.shard_of(node).is_some_and(|shard| shard.epoch == self.position.epoch);
         }
         self.is_up_to_date(node) && self.hosts.accepted.get(&node).is_some_and(|process| process.has_copy)
     }

@@ -9,8 +9,8 @@ use crate::topology::{Shard, Voter};
 use proto::view::Health;
 use proto::{Epoch, Mono, NodeId, Now, ShardId};
 
-/// Members that are pinged in one round.
-const PINGS_MAX: usize = 64;
+/// A node in a cluster of more members pings the uninformed ones in every second round, and so on. All nodes may arrive at once.
+const MEMBERS_PER_ROUND: usize = 16;
 
 /// How far the cluster has taken this process in.
 #[derive(Debug, Default)]
@@ -19,6 +19,7 @@ pub(super) struct Arrival {
     listed: Option<((u64, Epoch), Mono)>,
     shard: Option<ShardId>,
     is_complete: bool,
+    next_pings: Mono,
 }
 
 impl Core {
@@ -28,7 +29,7 @@ impl Core {
         if let Some(text) = self.own_twin(now).or_else(|| self.awaited()) {
             return Some(text);
         }
-        let (shard, arrival) = (topo.shard_of(me), &self.hosts.arrival);
+        let (shard, arrival) = (self.shard_of(me), &self.hosts.arrival);
         if self.mutated(Mutation::H8) {
             return None;
         }
@@ -57,7 +58,7 @@ impl Core {
 
     pub(super) fn tick_arrival(&mut self, now: Now, out: &mut Vec<Effect>) {
         let (topo, me) = (self.record.topology.clone(), self.record.node);
-        let shard = topo.shard_of(me).map(|shard| shard.id);
+        let shard = self.shard_of(me).map(|shard| shard.id);
         let is_listed = topo.member(me).is_some_and(|entry| {
             let is_there = self.address.ip.is_empty() || self.address.ip == entry.address.ip;
             let ports = |a: &crate::topology::Address| (a.port, a.tls_port, a.bus_port);
@@ -73,7 +74,12 @@ impl Core {
             self.hosts.arrival.listed.get_or_insert((topo.order(), now.mono));
         }
         self.hosts.arrival.is_complete = !self.is_gathering() && self.open_step(now.mono).is_none();
-        self.uninformed().take(PINGS_MAX).for_each(|node| self.ping(node, 0, out));
+        if now.mono >= self.hosts.arrival.next_pings {
+            let rounds = topo.members.len().div_ceil(MEMBERS_PER_ROUND) as u32;
+            self.hosts.arrival.next_pings =
+                now.mono + (self.times.leader_period * rounds).min(self.times.wait / 3);
+            self.uninformed().for_each(|node| self.ping(node, 0, out));
+        }
     }
 
     /// Members that may live, and have not shown that they know this process and its address.

@@ -69,16 +69,25 @@ impl Core {
             // The better copy has `cluster-replica-no-failover`. A full sync would erase it.
             return None;
         }
+        let is_primary_loading =
+            !reports.contains_key(&shard.primary.node) && self.is_member_loading(shard.primary.node);
+        if is_primary_loading && !self.has_followed_to_the_end(shard, report) {
+            return None;
+        }
         let is_silent = |node: &&NodeId| **node != shard.primary.node && !reports.contains_key(node);
-        let is_gone = |node: NodeId| self.membership.health(node) == Health::Failed || self.is_ending(node);
+        let silent = Vec::from_iter(shard.members.iter().filter(is_silent).copied());
+        let is_loading = |node: &NodeId| self.is_member_loading(*node);
+        let is_gone = |node: &NodeId| {
+            self.membership.health(*node) == Health::Failed || self.is_ending(*node) || is_loading(node)
+        };
         let awaits_others =
-            shard.members.iter().filter(is_silent).any(|node| !may_be_whole || !is_gone(*node))
-                && !self.mutated(Mutation::D20);
-        if awaits_others && shard.strict && !may_be_whole {
+            silent.iter().any(|node| !may_be_whole || !is_gone(node)) && !self.mutated(Mutation::D20);
+        if awaits_others && !may_be_whole && (shard.strict || silent.iter().any(is_loading)) {
             return None;
         }
         // D16: a replica without an epoch takes only a term that names its copy.
-        Some(Choice { report: *report, is_lossy: shard.strict || report.lacks_epoch(shard), awaits_others })
+        let is_lossy = shard.strict || report.lacks_epoch(shard);
+        Some(Choice { report: *report, is_lossy, awaits_others })
     }
 
     pub(super) fn is_current(&self, shard: &Shard, report: &Report) -> bool {
@@ -92,6 +101,17 @@ impl Core {
             || node != shard.primary.node && report.is_of(shard) && !report.is_stale
             || !self.record.topology.has_slots(shard.id)
             || self.mutated(Mutation::D18)
+    }
+
+    /// Whether a current copy has been running since the primary's last lease request, and has what that had confirmed. So it does not
+    /// depend on files.
+    pub(super) fn has_followed_to_the_end(&self, shard: &Shard, report: &Report) -> bool {
+        let last_grant_ends = self.promises.granted_until(shard.primary);
+        let has_run = self
+            .known_since(report.process.node)
+            .is_some_and(|at| at + self.promise_length() <= last_grant_ends);
+        report.process == shard.primary
+            || has_run && self.is_current(shard, report) && self.has_confirmed_writes(shard, report)
     }
 
     /// Whether a copy that is not current reaches what was last recorded of the shard. Voters that have restarted know no offset.
@@ -169,7 +189,7 @@ fn is_relied_on(shard: &Shard, node: NodeId) -> bool {
 }
 
 /// Of a copy without an epoch the offset alone decides.
-fn comparable_reach(shard: &Shard, reports: &Reports, report: &Report) -> (Epoch, Offset) {
+pub(super) fn comparable_reach(shard: &Shard, reports: &Reports, report: &Report) -> (Epoch, Offset) {
     if report.is_of(shard) {
         return report.reach();
     }

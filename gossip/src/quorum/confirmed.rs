@@ -77,9 +77,12 @@ impl Core {
         let wide = |at: usize| u64::from(numbers[at]) | u64::from(numbers[at + 1]) << 32;
         let topo = &self.record.topology;
         let is_meant = |shard: &&Shard| shard.epoch.0 == wide(4) && id_start(shard.id) == numbers[1..4];
-        let Some(shard) = topo.shards.iter().find(is_meant) else { return };
+        let Some(shard) = self.shard_of(from.node).into_iter().chain(&topo.shards).find(is_meant) else {
+            return;
+        };
         if from == shard.primary || topo.is_voter(from.node, from.store) {
-            let known = self.vote.confirmed.0.entry((shard.id, shard.epoch)).or_default();
+            let term = (shard.id, shard.epoch);
+            let known = self.vote.confirmed.0.entry(term).or_default();
             *known = Offset(known.0.max(wide(6)));
         }
     }

@@ -3,7 +3,7 @@
 //! Invariant: a failover to a current copy changes the primary and nothing else (D8).
 
 use super::Role;
-use super::best_copy::{Choice, Report, Reports, STALE, best_of};
+use super::best_copy::{Choice, Report, Reports, STALE, best_of, comparable_reach};
 use crate::admin::{promote, successor};
 use crate::config::Mutation;
 use crate::core::Core;
@@ -35,6 +35,9 @@ impl Core {
     pub(crate) fn on_position_ask(&mut self, now: Mono, from: NodeId, id: ShardId, out: &mut Vec<Effect>) {
         let me = self.record.node;
         let Some(shard) = self.record.topology.shard(id).filter(|s| s.members.contains(&me)) else { return };
+        if self.is_loading {
+            return self.send_vitals(from, out);
+        }
         if self.void_term == Some(shard.epoch) {
             // A primary always may stand again, but this one has nothing (D16).
             return;
@@ -83,8 +86,7 @@ impl Core {
             return false;
         }
         let ballot = leader.ballot;
-        let mut next = successor(&topo, ballot);
-        let mut is_changed = false;
+        let mut next = None;
         for (i, shard) in topo.shards.iter().enumerate() {
             if !is_freed(&self.vote.mask, i) {
                 self.end_wait(now, shard, out);
@@ -93,7 +95,12 @@ impl Core {
                 if !self.is_replacing(now, shard) {
                     self.forget_collecting(shard.id);
                 }
-            } else if let Some(Choice { report, is_lossy, .. }) = self.collect(now, shard, out) {
+            } else if let Some(Choice { report, is_lossy, .. }) = self.collect(now, shard, out)
+                && let passed_over = self.passed_over(shard, &report)
+                && passed_over.len() <= next.as_ref().unwrap_or(&*topo).room_for_settings()
+            {
+                let next = next.get_or_insert_with(|| successor(&topo, ballot));
+                next.pass_over(&passed_over, report.position.offset);
                 let (to, ver) = (report.process, next.ver);
                 let changed = next.shard_mut(shard.id).expect("same shards");
                 promote(changed, to, ver);
@@ -105,19 +112,18 @@ impl Core {
                     (changed.lossy, changed.in_sync) = (true, vec![report.copy()]);
                 }
                 self.marks.hit(Mark::Failover);
-                is_changed = true;
             }
         }
-        if is_changed {
-            self.settle_care(now);
-            self.propose(now, Arc::new(next), Vec::new(), out);
-        } else {
+        let Some(next) = next else {
             self.give_way(now);
-        }
-        is_changed
+            return false;
+        };
+        self.settle_care(now);
+        self.propose(now, Arc::new(next), Vec::new(), out);
+        true
     }
 
-    fn forget_collecting(&mut self, shard: ShardId) {
+    pub(crate) fn forget_collecting(&mut self, shard: ShardId) {
         if let Role::Leader(leader) = &mut self.role {
             leader.failovers.remove(&shard);
         }
@@ -176,11 +182,36 @@ impl Core {
             let at_most_ms = self.longest_wait(&self.record.topology).as_millis() as u64;
             return Some(Stage::Promised { voters, of, at_most_ms });
         }
-        let reports = leader.failovers.get(&shard.id).map(|collecting| &collecting.reports);
+        let reports = self.reports(shard);
         let is_missing = |m: &&NodeId| reports.is_none_or(|reports| !reports.contains_key(m));
         let missing: Vec<NodeId> = shard.members.iter().filter(is_missing).copied().collect();
         let is_deciding = missing.is_empty() || leader.proposal.is_some();
         Some(if is_deciding { Stage::Deciding } else { Stage::Asking(missing) })
+    }
+
+    /// D27: the members that may have more than the copy that is promoted.
+    fn passed_over(&self, shard: &Shard, promoted: &Report) -> Vec<NodeId> {
+        let Some(reports) = self.reports(shard).filter(|_| self.record.topology.has_slots(shard.id)) else {
+            return Vec::new();
+        };
+        let is_in_doubt = !self.has_followed_to_the_end(shard, promoted);
+        let may_have_more = |node: &NodeId| match reports.get(node) {
+            Some(report) => is_in_doubt && report.position.offset > promoted.position.offset,
+            None => is_in_doubt || !shard.strict && self.is_member_loading(*node),
+        };
+        shard.members.iter().copied().filter(may_have_more).collect()
+    }
+
+    fn reports(&self, shard: &Shard) -> Option<&Reports> {
+        let Role::Leader(leader) = &self.role else { return None };
+        Some(&leader.failovers.get(&shard.id)?.reports)
+    }
+
+    /// The member that goes furthest, of those that have answered in a failover.
+    pub(crate) fn furthest_copy(&self, shard: &Shard) -> Option<NodeId> {
+        let reports = self.reports(shard)?;
+        let furthest = reports.values().max_by_key(|report| comparable_reach(shard, reports, report))?;
+        Some(furthest.process.node)
     }
 
     /// Asks the shard's members how far they reach; says whom to promote once that is known.
@@ -195,7 +226,14 @@ impl Core {
             return None;
         }
         let choice = self.choose(shard, &reports, preferred);
-        if choice.is_some_and(|choice| choice.awaits_others) && self.has_time_for_others(now, shard) {
+        let awaits_others = choice.is_some_and(|choice| choice.awaits_others);
+        // A19: a primary that loads may have writes that no replica has. It gets the time that it would get if it were silent.
+        let awaits_primary = !shard.strict
+            && preferred.is_none()
+            && !reports.contains_key(&shard.primary.node)
+            && self.is_member_loading(shard.primary.node)
+            && now.mono < self.promises.granted_until(shard.primary);
+        if awaits_others && self.has_time_for_others(now, shard) || awaits_primary {
             self.ask_positions_again(now, shard, out);
             return None;
         }

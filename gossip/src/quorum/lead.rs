@@ -280,11 +280,18 @@ impl Core {
         self.propose_upkeep(now, out);
     }
 
+    /// Proposes the next request. Those that form a cluster are decided together, since each node takes up each version.
     fn propose_request(&mut self, now: Now, out: &mut Vec<Effect>) -> bool {
-        loop {
-            let Role::Leader(leader) = &mut self.role else { return false };
-            let Some(pending) = leader.queue.pop_front() else { return false };
-            let ballot = leader.ballot;
+        let topo = self.record.topology.clone();
+        let (mut next, mut batch) = (topo.clone(), Vec::new());
+        while let Role::Leader(leader) = &mut self.role
+            && let Some(first) = leader.queue.front()
+        {
+            let is_forming = is_forming(&topo, &first.request) && is_forming(&next, &first.request);
+            if !is_forming && !batch.is_empty() {
+                break;
+            }
+            let (ballot, pending) = (leader.ballot, leader.queue.pop_front().expect("just seen"));
             if self.is_beyond_guest(&pending) {
                 self.refuse_pending(pending, Refusal::Guest, out);
                 continue;
@@ -294,35 +301,23 @@ impl Core {
                 continue;
             }
             let Some(mut pending) = self.hold(pending, out) else { continue };
-            let topo = self.record.topology.clone();
-            let pool = self.voter_pool(now);
-            let lost = self.lost_shards(now);
-            let ctx = Context {
-                ballot,
-                is_retry: pending.is_retry,
-                promises: &self.promises,
-                pool: &pool,
-                membership: Some(&self.membership),
-                lost: &lost,
-                speaks_3: self.all_speak_3() == Some(true),
-                is_placement_strict: self.config.is_placement_strict,
-                mutation: self.config.mutation,
-            };
-            let verdict = apply(&topo, &pending.request, &ctx).and_then(|mut change| {
-                if let Change::Next(value, _) = &mut change {
-                    self.note_guests(value, &pending)?;
-                    value.forget_care();
-                }
-                Ok(change)
-            });
-            match verdict {
+            match self.judge_request(now, ballot, &next, &pending) {
                 Ok(Change::Next(value, outcome)) => {
-                    pending.outcome = outcome;
                     if matches!(pending.request, Request::Forget { .. } | Request::Replicate { .. }) {
-                        self.ask_to_step_aside(&topo, &value, out);
+                        self.ask_to_step_aside(&next, &value, out);
                     }
-                    self.propose(now, Arc::new(*value), vec![pending], out);
-                    return true;
+                    (next, pending.outcome) = (Arc::new(*value), outcome);
+                    batch.push(pending);
+                    if !is_forming {
+                        break;
+                    }
+                }
+                // No answer may rest on a version that is not decided yet.
+                _ if !batch.is_empty() => {
+                    if let Role::Leader(leader) = &mut self.role {
+                        leader.queue.push_front(pending);
+                    }
+                    break;
                 }
                 Ok(Change::Nothing(outcome)) => {
                     self.note_preference(now, &pending.request);
@@ -332,6 +327,39 @@ impl Core {
                 Err(refusal) => self.refuse_pending(pending, refusal, out),
             }
         }
+        let is_proposed = !batch.is_empty();
+        if is_proposed {
+            self.propose(now, next, batch, out);
+        }
+        is_proposed
+    }
+
+    fn judge_request(
+        &self,
+        now: Now,
+        ballot: Ballot,
+        topo: &Topology,
+        pending: &Pending,
+    ) -> Result<Change, Refusal> {
+        let ctx = Context {
+            ballot,
+            is_retry: pending.is_retry,
+            promises: &self.promises,
+            pool: &self.voter_pool(now),
+            membership: Some(&self.membership),
+            lost: &self.lost_shards(now),
+            // A node that joins in this version was not heard yet.
+            speaks_3: self.all_speak_3() == Some(true)
+                && topo.members.len() == self.record.topology.members.len(),
+            is_placement_strict: self.config.is_placement_strict,
+            mutation: self.config.mutation,
+        };
+        let mut change = apply(topo, &pending.request, &ctx)?;
+        if let Change::Next(value, _) = &mut change {
+            self.note_guests(topo, value, pending)?;
+            value.forget_care();
+        }
+        Ok(change)
     }
 
     /// Whether all members read wire version 3. `None`: some were not heard yet, and no other is known not to.
@@ -405,5 +433,16 @@ impl Core {
             leader.remember_answer((from, id), result.clone());
         }
         self.send(from.node, Message::Answer { id, result }, out);
+    }
+}
+
+/// Whether a request adds a node, notes its address, or gives it its first role. None of these takes a copy or a vote away.
+fn is_forming(topo: &Topology, request: &Request) -> bool {
+    match request {
+        Request::Join(_) | Request::Member(_) => true,
+        Request::Replicate { node, .. } => {
+            topo.shard_of(*node).is_some_and(|shard| !topo.has_slots(shard.id))
+        }
+        _ => false,
     }
 }

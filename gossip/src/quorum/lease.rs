@@ -171,7 +171,8 @@ impl Core {
         if !self.is_voter() || topo.is_closed() {
             return;
         }
-        let Some(shard) = topo.tenure_of(process).filter(|s| s.epoch == tenure) else {
+        let own = self.shard_of(process.node).and_then(|shard| topo.shard(shard.id));
+        let Some(shard) = own.filter(|s| s.primary == process && s.epoch == tenure) else {
             self.marks.hit(Mark::NotPrimary);
             return;
         };

@@ -7,6 +7,7 @@ mod confirmed;
 mod failover;
 mod lead;
 mod lease;
+mod passed_over;
 mod prepare;
 mod replica_migration;
 mod spread;
@@ -16,6 +17,7 @@ mod waits;
 
 pub(crate) use lead::{Ack, Leader, Pending, QUEUE_MAX};
 pub(crate) use lease::{Draining, Tenure};
+pub(crate) use passed_over::PASSED_OVER;
 pub(crate) use prepare::Candidate;
 pub(crate) use spread::Spread;
 

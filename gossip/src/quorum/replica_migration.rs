@@ -21,8 +21,8 @@ impl Core {
         };
         // Who never had a replica is meant to have none.
         let is_orphan = |shard: &&Shard| {
-            let is_served = topo.has_slots(shard.id) && membership.is_online(shard.primary.node);
-            is_served && shard.members.len() > 1 && replicas(shard).is_empty()
+            let has_lost_all = shard.members.len() > 1 && replicas(shard).is_empty();
+            has_lost_all && membership.is_online(shard.primary.node) && topo.has_slots(shard.id)
         };
         let orphans: Vec<&Shard> = topo.shards.iter().filter(is_orphan).collect();
         leader.orphans.retain(|id, _| orphans.iter().any(|shard| shard.id == *id));
@@ -32,6 +32,7 @@ impl Core {
         let is_due = |shard: &&&Shard| now.mono >= leader.orphans[&shard.id] + self.times.orphaned;
         let Some(orphan) = orphans.iter().find(is_due) else { return };
         let richest = topo.shards.iter().map(replicas).max_by_key(|replicas| replicas.len());
+        let richest = richest.filter(|replicas| !replicas.iter().any(|node| self.is_member_loading(*node)));
         let Some(replicas) = richest.filter(|replicas| replicas.len() > barrier) else { return };
         let Some(node) = replicas.into_iter().min() else { return };
         self.marks.hit(Mark::ReplicaMigration);

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// Versions kept as deltas (chapter 6); who is further behind gets the whole value.
 const DELTAS_MAX: usize = 256;
-/// Up to this size the decider tells all nodes itself. Choice: 64 packets are nothing; above, an epidemic is cheaper.
-const TELL_ALL_MAX: usize = 64;
+/// Up to this size the decider tells all nodes itself. Choice: an epidemic takes three times the packets, but spares the decider.
+const TELL_ALL_MAX: usize = 128;
 const FANOUT: usize = 3;
 
 #[derive(Debug, Default)]
@@ -126,7 +126,7 @@ impl Core {
         if topo.members.len() <= TELL_ALL_MAX {
             to.extend(topo.members.iter().map(|m| m.id));
         } else {
-            let concerned = topo.shards.iter().filter(|s| s.rev == topo.ver);
+            let concerned = topo.shards.iter().filter(|s| s.rev > delta.parent);
             to.extend(concerned.flat_map(|s| s.members.iter().copied()));
             to.extend((0..FANOUT).map(|_| self.some_member()));
         }

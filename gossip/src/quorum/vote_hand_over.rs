@@ -66,7 +66,7 @@ impl Core {
         })
     }
 
-    /// The cluster cannot start again without a single voter. That is worth it only for a node that serves all slots.
+    /// Whether the voters may shrink to these. The loss of a single voter stops the cluster, so it must be the node that serves all slots.
     fn may_vote_alone(&self, voters: &[Voter]) -> bool {
         let [only] = voters else { return voters.len() >= 3 };
         let topo = &self.record.topology;

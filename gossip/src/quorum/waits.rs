@@ -28,7 +28,8 @@ impl Core {
         awaited.sort_by_key(|m| *m != shard.primary.node);
         let is_heard =
             |m: &&NodeId| self.spread.heard_at(**m).is_some_and(|at| now.mono < at + self.times.election);
-        let unreached = awaited.iter().filter(is_heard).copied().collect();
+        let unreached =
+            awaited.iter().filter(is_heard).copied().filter(|m| !self.is_member_loading(*m)).collect();
         let wait = Wait { shard: shard.id, epoch: shard.epoch, awaited, unreached, refused };
         let Role::Leader(leader) = &mut self.role else { return };
         let known = leader.waits.get(&shard.id).filter(|w| w.wait.epoch == shard.epoch);
@@ -51,7 +52,7 @@ impl Core {
     pub(crate) fn give_way(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
         let has_lasted = |w: &&Waiting| w.found == now.mono && now.mono >= w.since + self.times.wait;
-        let lives = |m: &NodeId| self.membership.health(*m) == Health::Online;
+        let lives = |m: &NodeId| self.membership.health(*m) == Health::Online && !self.is_member_loading(*m);
         let is_first = |m: &NodeId| self.gave_way.get(m).is_none_or(|until| now.mono >= *until);
         let missed_in = |w: &Waiting| w.wait.awaited.iter().copied().find(lives).filter(is_first);
         let missed = leader.waits.values().filter(has_lasted).find_map(missed_in);

@@ -78,7 +78,7 @@ fn is_ending<E: Env>(shared: &Shared<E>) -> bool {
 /// B6: the store gets nothing that a failover could take back although no client was told of it.
 fn released<E: Env>(shared: &Shared<E>) -> u64 {
     let is_gated = shared.state.is_gated.load(Ordering::SeqCst) && !shared.env.lacks_rule("B6");
-    if is_gated { shared.released().end } else { u64::MAX }
+    if is_gated { shared.released_for_waiter().end } else { u64::MAX }
 }
 
 /// `None`: the stream is lost.

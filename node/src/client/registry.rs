@@ -337,13 +337,18 @@ impl Clients {
     }
     /// Whether one more client may come from this address, where `count` are there.
     pub(crate) fn has_room_for(&self, peer: SocketAddr, count: usize, maxclients: usize) -> bool {
-        let count = count.saturating_sub(self.nodes.load(Ordering::Relaxed));
-        if self.has_priority(peer) {
-            self.priority_rejected.fetch_add((count >= maxclients).into(), Ordering::Relaxed);
-            return count < maxclients;
+        if !self.has_priority(peer) {
+            return !self.is_full(count, maxclients);
         }
+        let count = count.saturating_sub(self.nodes.load(Ordering::Relaxed));
+        self.priority_rejected.fetch_add((count >= maxclients).into(), Ordering::Relaxed);
+        count < maxclients
+    }
+    /// Whether a client without priority is turned away.
+    pub(crate) fn is_full(&self, count: usize, maxclients: usize) -> bool {
+        let count = count.saturating_sub(self.nodes.load(Ordering::Relaxed));
         let others = count.saturating_sub(self.priority_count.load(Ordering::Relaxed));
-        count < maxclients && others < self.reserve().left_of(maxclients)
+        count >= maxclients || others >= self.reserve().left_of(maxclients)
     }
     /// Bytes of all clients' buffers; what several share counts for each.
     pub fn bytes(&self) -> usize {

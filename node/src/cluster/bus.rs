@@ -29,6 +29,8 @@ use tokio::sync::mpsc;
 const QUEUE_FRAMES_MAX: usize = 4096;
 /// Frames that wait for the control loop; then links are not read.
 const INBOUND_MAX: usize = 8192;
+/// Room for one read. Choice: some packets.
+const READ_BYTES: usize = 2048;
 /// A link that carried nothing for so long is closed.
 pub(super) const IDLE: Duration = Duration::from_secs(60);
 
@@ -192,7 +194,10 @@ impl<E: Env> Bus<E> {
         let (mut seen, mut silent_since) = (0u64, self.shared.env.now().mono);
         let mut idle_since = self.shared.env.now().mono;
         loop {
-            let next = tokio::time::timeout(self.silence.get() / 4, frames.recv()).await;
+            // A link at rest wakes nobody, unless `tls-cluster` could end it.
+            let is_watched = sent > seen || is_plain && self.shared.tls.load().is_some();
+            let period = if is_watched { self.silence.get() / 4 } else { IDLE };
+            let next = tokio::time::timeout(period, frames.recv()).await;
             let now = self.shared.env.now().mono;
             if acked.get() != seen || sent == seen {
                 (seen, silent_since) = (acked.get(), now);
@@ -210,7 +215,7 @@ impl<E: Env> Bus<E> {
                     }
                     sent += 1;
                 }
-                Err(_) if now.since(idle_since) > IDLE => return,
+                Err(_) if now.since(idle_since) >= IDLE => return,
                 Err(_) => {}
             }
         }
@@ -331,11 +336,11 @@ impl<E: Env> Bus<E> {
                     return;
                 }
             }
-            let mut chunk = [0u8; 16 * 1024];
+            buf.reserve(if messages.is_some() { 8 * READ_BYTES } else { READ_BYTES });
             // A peer opens a link to send at once; later its end comes first: it closes idle links by itself.
             let patience = if stranger.is_some() { self.silence.get() } else { IDLE * 2 };
-            match tokio::time::timeout(patience, reader.read(&mut chunk)).await {
-                Ok(Ok(n)) if n > 0 => buf.extend_from_slice(&chunk[..n]),
+            match tokio::time::timeout(patience, reader.read_buf(&mut buf)).await {
+                Ok(Ok(1..)) => {}
                 _ => return,
             }
         }
@@ -363,7 +368,9 @@ fn secret(text: &str) -> Option<&[u8]> {
     (!text.is_empty()).then_some(text.as_bytes())
 }
 
-async fn read_acks<S: tokio::io::AsyncRead>(mut reader: ReadHalf<S>, acked: &Cell<u64>) {
+async fn read_acks<S: tokio::io::AsyncRead>(reader: ReadHalf<S>, acked: &Cell<u64>) {
+    // A read that leaves room in its buffer shows that the socket is empty, which saves a system call.
+    let mut reader = tokio::io::BufReader::with_capacity(64, reader);
     let mut ack = [0u8; 8];
     while reader.read_exact(&mut ack).await.is_ok() {
         acked.set(u64::from_le_bytes(ack));

@@ -75,10 +75,13 @@ pub struct InSync<E: Env> {
     added_at: Option<Epoch>,
     /// When this primary last asked to end the set (D25).
     left_set_at: Mono,
+    /// The end of the last lease whose waiting clients were disconnected.
+    lease_given_up: Mono,
     /// Everything may leave: this node is the whole set.
     is_open: bool,
-    /// The size of the set when it was last compared with `min-in-sync`; 0 outside a term.
+    /// The responsive copies when they were last compared with `min-in-sync`; 0 outside a term.
     copies: usize,
+    silent_copies: usize,
     asking: Arc<Mutex<BTreeSet<AskKey>>>,
     high_water: (Epoch, Offset),
     high_water_at: Mono,
@@ -101,8 +104,10 @@ impl<E: Env> InSync<E> {
             fed_at: Mono(0),
             added_at: None,
             left_set_at: Mono(0),
+            lease_given_up: Mono(0),
             is_open: false,
             copies: 0,
+            silent_copies: 0,
             asking: Arc::default(),
             high_water: (Epoch(0), Offset(0)),
             high_water_at: Mono(0),
@@ -125,7 +130,7 @@ impl<E: Env> InSync<E> {
             // Nothing can be written here; an empty node is free to join others.
             return;
         }
-        self.enforce_minimum(shard);
+        self.enforce_minimum(shard.in_sync.len(), shard.in_sync.len());
         // The same process going on in another term has seen what was acknowledged; any other is told nothing (D13).
         let acknowledged = self.primary.take().map_or(Offset(0), |p| p.acknowledged());
         if acknowledged == Offset(0) {
@@ -150,6 +155,7 @@ impl<E: Env> InSync<E> {
     pub fn end(&mut self) {
         if self.primary.take().is_some() {
             self.copies = 0;
+            self.show_silent_copies(0);
             self.shared.end_term();
             self.shared.state.is_short_of_copies.store(false, Ordering::Relaxed);
         }
@@ -193,6 +199,7 @@ impl<E: Env> InSync<E> {
         } else if !shard.strict {
             if self.primary.take().is_some() {
                 self.copies = 0;
+                self.show_silent_copies(0);
                 self.shared.state.is_short_of_copies.store(false, Ordering::Relaxed);
                 self.shared.stop_waiting_for_replicas();
             }
@@ -241,6 +248,11 @@ impl<E: Env> InSync<E> {
             self.primary = Some(primary);
             return;
         }
+        primary.keep_members_below(if self.is_held_up(&primary) {
+            0
+        } else {
+            self.shared.settings().min_in_sync
+        });
         let mut out = Vec::new();
         let seen = (core.topology().order(), ending(core, shard));
         if self.seen != seen {
@@ -299,7 +311,8 @@ impl<E: Env> InSync<E> {
 
     /// Lets leave what the set holds.
     fn publish(&mut self, core: &Core, shard: &Shard, primary: &Primary, is_heard: bool, now: Now) {
-        self.enforce_minimum(shard);
+        self.enforce_minimum(primary.responsive_copies(now).min(shard.in_sync.len()), shard.in_sync.len());
+        self.give_up_without_lease(core, primary, now);
         let is_alone = shard.strict
             && shard.in_sync.iter().all(|m| m.node == core.id())
             && self.added_at != Some(shard.rev);
@@ -316,9 +329,8 @@ impl<E: Env> InSync<E> {
         }
     }
 
-    /// Refuses writes below `min-in-sync`. Writes that have run and still wait for a dropped replica lack a copy, so they get no reply.
-    fn enforce_minimum(&mut self, shard: &Shard) {
-        let copies = shard.in_sync.len();
+    /// Refuses writes below `min-in-sync`. Writes that have run and still wait for a silent replica lack a copy, so they get no reply.
+    fn enforce_minimum(&mut self, copies: usize, listed: usize) {
         let is_short = copies < self.shared.settings().min_in_sync;
         // In this order: a batch reads the term first, so it refuses writes or its replies are void.
         self.shared.state.is_short_of_copies.store(is_short, Ordering::Relaxed);
@@ -327,9 +339,34 @@ impl<E: Env> InSync<E> {
                 copies,
                 "Fewer in-sync copies than min-in-sync: writes are refused, and clients whose replies wait for a replica are disconnected"
             );
+            self.shared.state.is_release_awaited.store(false, Ordering::SeqCst);
             self.shared.void_held_replies();
         }
         self.copies = copies;
+        self.show_silent_copies(if is_short { listed - copies } else { 0 });
+    }
+
+    /// A primary that is cut off can drop no replica. Clients that wait for one are disconnected, so that they look for its successor.
+    fn give_up_without_lease(&mut self, core: &Core, primary: &Primary, now: Now) {
+        let Some(until) = core.lease_until().filter(|until| *until > self.lease_given_up) else { return };
+        let is_replaceable = now.mono >= until + core.times().wait.saturating_sub(core.times().lease);
+        if is_replaceable && primary.acknowledged() < self.shared.feed.end() {
+            self.lease_given_up = until;
+            self.shared.void_held_replies();
+        }
+    }
+
+    fn show_silent_copies(&mut self, count: usize) {
+        if std::mem::replace(&mut self.silent_copies, count) != count {
+            self.shared.replication.state().silent_copies = count;
+        }
+    }
+
+    /// D26: whether somebody is about to be shown a write that a silent member of the set lacks. That member must then leave the set.
+    fn is_held_up(&self, primary: &Primary) -> bool {
+        self.silent_copies > 0
+            && primary.acknowledged() < self.shared.feed.end()
+            && self.shared.state.is_release_awaited.load(Ordering::SeqCst)
     }
 
     /// From here on replies wait; those that left did so before a replica could be added.
@@ -387,7 +424,7 @@ impl<E: Env> InSync<E> {
 }
 
 fn own_shard(core: &Core) -> Option<&Shard> {
-    core.topology().shard_of(core.id())
+    core.shard_of(core.id())
 }
 
 /// Replicas that have said that they end. Writes need not wait until they are missed (D2).

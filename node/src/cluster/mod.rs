@@ -8,12 +8,14 @@ mod control_loop;
 pub mod decided;
 pub mod history;
 mod in_sync;
+mod kept_copy;
 mod lookup;
 pub(crate) mod messages;
 pub mod migration;
 pub mod passwords;
 mod readiness;
 mod record_files;
+mod record_writer;
 mod recovery;
 pub(crate) mod refused;
 mod releases;
@@ -39,5 +41,6 @@ pub fn removed_text(topology: &gossip::Topology) -> String {
 pub use decided::directives as settings;
 
 pub use control_loop::run;
-pub(crate) use recovery::{has_cluster_file, last_primary, take_up_directives, was_replica};
+pub(crate) use control_loop::run_while_loading;
+pub(crate) use recovery::{has_cluster_file, last_primary, take_up_directives};
 pub use state::{Answer, ControlHandle, ControlInbox, ControlRequest, ControlStatus, LinkInfo};

@@ -21,7 +21,7 @@ impl Readiness {
     /// To be asked several times a second.
     pub fn obstacle<E: Env>(&self, shared: &Shared<E>, core: &Core) -> Option<String> {
         let now = shared.env.now().mono;
-        let Some(shard) = core.topology().shard_of(core.id()) else { return core.unready(now) };
+        let Some(shard) = core.shard_of(core.id()) else { return core.unready(now) };
         if shared.state.is_link_up.load(Ordering::Relaxed) || core.is_lease_valid(now) {
             self.current.set(Some((shard.id, now)));
         }

@@ -25,10 +25,9 @@ pub(super) async fn read_record<E: Env>(
     shared: &Shared<E>,
     disk: &Arc<dyn Disk>,
     file: &str,
-    files: &Arc<Mutex<RecordFiles>>,
 ) -> Result<Option<Record>, String> {
-    let (of, files) = (disk.clone(), files.clone());
-    let bytes = shared.env.blocking(move || lock(&files).read(&*of)).await;
+    let (of, files) = (disk.clone(), RecordFiles::new(file));
+    let bytes = shared.env.blocking(move || files.read(&*of)).await;
     let bytes = bytes.map_err(|e| format!("Can't read the cluster configuration file {file}: {e}"))?;
     match bytes {
         None => Ok(None),
@@ -46,17 +45,39 @@ pub(super) async fn read_record<E: Env>(
     }
 }
 
-/// Whether another node was the primary of this node's shard when it ended.
-pub async fn was_replica<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
-    let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
-    let record = read_record(shared, &disk, &file, &Arc::new(Mutex::new(RecordFiles::new(&file)))).await?;
-    Ok(record.is_some_and(|r| r.topology.shard_of(r.node).is_some_and(|shard| shard.primary.node != r.node)))
+/// The file with the value of `cluster-restored` at the last start.
+pub(super) fn restored_file(cluster_file: &str) -> String {
+    format!("{cluster_file}.restored")
+}
+
+/// The value of `cluster-restored`, unless the last start had it too. So a directive that is left in place costs no vote at each restart.
+pub(super) async fn new_restore<E: Env>(
+    shared: &Shared<E>,
+    disk: &Arc<dyn Disk>,
+    file: &str,
+) -> Result<Option<String>, String> {
+    let label = Some(shared.config().get("cluster-restored").to_string());
+    let label = label.filter(|label| !label.is_empty() && !label.eq_ignore_ascii_case("no"));
+    let (disk, path, is_set) = (disk.clone(), restored_file(file), label.is_some());
+    let last = shared.env.blocking(move || match disk.exists(&path)? {
+        true if is_set => disk.read(&path).map(Some),
+        true => disk.remove(&path).map(|()| None),
+        false => Ok(None),
+    });
+    let last = last.await.map_err(|e| format!("Can't use {}: {e}", restored_file(file)))?;
+    if is_set && last.as_deref() == label.as_deref().map(str::as_bytes) {
+        tracing::warn!(
+            "cluster-restored is ignored, because these files were last started with the same value. Remove it, or change it after another restore"
+        );
+        return Ok(None);
+    }
+    Ok(label)
 }
 
 /// Whether this node has run before.
 pub(crate) async fn has_cluster_file<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
     let (disk, file) = cluster_file(&shared.env, &shared.settings().cluster_config_file);
-    Ok(read_record(shared, &disk, &file, &Arc::new(Mutex::new(RecordFiles::new(&file)))).await?.is_some())
+    Ok(read_record(shared, &disk, &file).await?.is_some())
 }
 
 /// The record, before the control loop reads it. That also reports a file that cannot be read.
@@ -135,7 +156,7 @@ pub(super) async fn recovered<E: Env>(
     shared: &Shared<E>,
     disk: &Arc<dyn Disk>,
     file: &str,
-    own_shard: Option<&str>,
+    record: Option<&Record>,
 ) -> Result<Option<(Epoch, Offset)>, String> {
     let Some((_, offset)) = shared.replication.recovered() else { return Ok(None) };
     let (disk, path) = (disk.clone(), stream_file(file));
@@ -148,8 +169,9 @@ pub(super) async fn recovered<E: Env>(
     let text = shared.replication.state().snapshot_term.clone().unwrap_or(text);
     let mut words = text.split_whitespace();
     let numbers = (words.next().map(str::parse::<u64>), words.next().map(str::parse::<u64>));
+    let own_shard = record.and_then(|r| r.topology.shard_of(r.node)).map(|shard| shard.id.to_string());
     // Earlier releases wrote no shard.
-    let is_ours = words.next().is_none_or(|shard| Some(shard) == own_shard);
+    let is_ours = words.next().is_none_or(|shard| Some(shard) == own_shard.as_deref());
     Ok(match numbers {
         (Some(Ok(epoch @ 1..)), Some(Ok(began))) if is_ours => {
             Some((Epoch(if offset.0 >= began { epoch } else { 0 }), offset))

@@ -40,7 +40,7 @@ pub struct Roles<E: Env> {
     /// Epoch of the stream that our copy comes from; 0: it is not known to be whole.
     stream_epoch: Epoch,
     /// The files from which this node has started hold data of its shard, even if their epoch is not known.
-    pub(super) has_recovered_copy: bool,
+    has_recovered_copy: bool,
     /// The shard that this node belonged to last.
     shard: Option<ShardId>,
     paused: RefCell<Vec<SlotRange>>,
@@ -51,13 +51,12 @@ pub struct Roles<E: Env> {
 }
 
 impl<E: Env> Roles<E> {
-    /// `stream_epoch`: of the copy that was recovered.
-    pub fn new(shared: Arc<Shared<E>>, me: NodeId, stream_epoch: Epoch) -> Roles<E> {
+    pub fn new(shared: Arc<Shared<E>>, me: NodeId) -> Roles<E> {
         let in_sync = InSync::new(shared.clone(), me);
         Roles {
             shared,
             followed: None,
-            stream_epoch,
+            stream_epoch: Epoch(0),
             has_recovered_copy: false,
             shard: None,
             paused: RefCell::default(),
@@ -65,6 +64,11 @@ impl<E: Env> Roles<E> {
             heirs: Vec::new(),
             in_sync,
         }
+    }
+
+    /// The files from which this node has started reach so far.
+    pub fn recover(&mut self, epoch: Epoch, offset: Offset) {
+        (self.stream_epoch, self.has_recovered_copy) = (epoch, offset > Offset(0));
     }
 
     /// Takes up the role that a new version gives this node.
@@ -88,6 +92,8 @@ impl<E: Env> Roles<E> {
                 self.in_sync.lead(core, failed.map(|(node, _)| node), self.shared.env.now());
                 if self.followed.take().is_some() || self.stream_epoch != shard.epoch {
                     replica::lead(&self.shared);
+                    let end = self.shared.feed.end();
+                    self.shared.replication.state().term_start = end;
                 }
                 self.stream_epoch = shard.epoch;
                 self.shared.replication.set_tenure(shard.epoch);
@@ -159,13 +165,20 @@ impl<E: Env> Roles<E> {
         self.draining.is_some() || self.shared.state.is_changing_role(now)
     }
 
+    /// The epoch of the primary, once this replica has all that was written before that term. Until then it must not beat a longer
+    /// copy of the term before (D9).
+    fn followed_epoch(&self) -> Option<Epoch> {
+        let (_, epoch) = self.followed.filter(|_| self.shared.state.is_link_up.load(Ordering::Relaxed))?;
+        if epoch == self.stream_epoch {
+            return Some(epoch);
+        }
+        let term_start = self.shared.replication.state().term_start;
+        (self.shared.feed.end() >= term_start).then_some(epoch)
+    }
+
     /// How far our copy reaches.
     pub fn position(&self) -> (Epoch, Offset) {
-        let is_synced = self.shared.state.is_link_up.load(Ordering::Relaxed);
-        let epoch = match self.followed {
-            Some((_, epoch)) if is_synced => epoch,
-            _ => self.stream_epoch,
-        };
+        let epoch = self.followed_epoch().unwrap_or(self.stream_epoch);
         let has_never_synced = epoch == Epoch(0) && !self.has_recovered_copy;
         if has_never_synced || !self.shared.replication.has_history() {
             // Until a full sync has ended there is nothing that could be served.
@@ -176,11 +189,7 @@ impl<E: Env> Roles<E> {
 
     /// What has come to an end since the last look.
     pub fn poll(&mut self, core: &Core, now: Now) -> Vec<Event> {
-        if let Some((_, epoch)) = self.followed
-            && self.shared.state.is_link_up.load(Ordering::Relaxed)
-        {
-            self.stream_epoch = epoch;
-        }
+        self.stream_epoch = self.followed_epoch().unwrap_or(self.stream_epoch);
         self.become_quiet();
         let Some(draining) = &mut self.draining else { return Vec::new() };
         let end = self.shared.feed.end().0;
@@ -315,8 +324,12 @@ impl<E: Env> Roles<E> {
 
 /// The primaries of other shards that have slots now which were this shard's.
 fn heirs(former: &Topology, topology: &Topology, own: ShardId) -> Vec<NodeId> {
-    let gone = Slot::all().filter(|slot| former.owner(*slot) == Some(own)).map(|slot| topology.owner(slot));
-    let mut shards: Vec<ShardId> = gone.flatten().filter(|shard| *shard != own).collect();
+    let had = former.slots_of(own);
+    let overlaps = |range: SlotRange| {
+        had.get(had.partition_point(|had| had.last < range.first)).is_some_and(|had| had.first <= range.last)
+    };
+    let gone = topology.owners.iter().filter(|owned| owned.shard != own && overlaps(owned.range));
+    let mut shards: Vec<ShardId> = gone.map(|owned| owned.shard).collect();
     shards.dedup();
     shards.iter().filter_map(|shard| Some(topology.shard(*shard)?.primary.node)).collect()
 }

@@ -4,8 +4,11 @@ use super::history::History;
 use super::messages::state::Outbox;
 use crate::client::pubsub::Space;
 use gossip::{Command, Outcome, Refusal};
+use proto::{Mono, NodeId};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Takes the answer of a request.
@@ -61,6 +64,28 @@ pub struct ControlHandle {
     pub(super) status: Mutex<ControlStatus>,
     history: Mutex<History>,
     pub(crate) outbox: Outbox,
+    pub(crate) refused_logins: RefusedLogins,
+}
+
+/// When members have last refused the login of this node's router.
+#[derive(Default)]
+pub(crate) struct RefusedLogins(Mutex<BTreeMap<NodeId, Mono>>);
+
+impl RefusedLogins {
+    /// Choice: a router that has clients tries again sooner.
+    const REMEMBERED: Duration = Duration::from_secs(30);
+
+    pub fn add(&self, member: NodeId, now: Mono) {
+        proto::lock(&self.0).insert(member, now);
+    }
+    pub fn remove(&self, member: NodeId) {
+        proto::lock(&self.0).remove(&member);
+    }
+    pub fn recent(&self, now: Mono) -> Option<NodeId> {
+        let mut all = proto::lock(&self.0);
+        all.retain(|_, at| now < *at + Self::REMEMBERED);
+        all.keys().next().copied()
+    }
 }
 
 /// What the loop receives.
@@ -81,6 +106,7 @@ impl ControlHandle {
             }),
             history: Mutex::default(),
             outbox: Outbox::default(),
+            refused_logins: RefusedLogins::default(),
         };
         (handle, inbox)
     }

@@ -45,7 +45,9 @@ impl Watch {
             sync: Duration::from_micros(shared.persist.longest_sync_us.swap(0, Ordering::Relaxed)),
             taken_percent: if is_first { 0 } else { (taken * 100 / PERIOD.as_micros() as u64) as u32 },
         };
-        self.ask_for_space(shared);
+        if has_files {
+            self.ask_for_space(shared);
+        }
         let mut vitals = self.pulse.beat(sample);
         if shared.replication.failed_writes().is_ill(now) {
             vitals.0 |= Vitals::WRITE_FAILS.0;

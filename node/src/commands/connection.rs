@@ -2,6 +2,7 @@
 
 use crate::client::registry::Door;
 use crate::env::Env;
+use crate::peer::node_login::{self, Login};
 use crate::worker::host::{Functions, HostCx};
 use engine::acl::{Context, Reason};
 use engine::execute::session::Face;
@@ -124,10 +125,19 @@ fn auth<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn authenticate<E: Env>(cx: &mut HostCx<E>, user: &[u8], password: &[u8]) -> Result<(), Error> {
     // Before the user is looked up: a change after this is seen with the next batch.
     let epoch = cx.shared().users.epoch();
-    let Some(user) = crate::peer::node_login::authenticate(cx.shared(), user, password)? else {
-        let context = if cx.session.in_multi() { Context::Multi } else { Context::Toplevel };
-        cx.host.log_denied(Reason::Auth, context, cx.args[0], user);
-        return Err(Error::text("WRONGPASS invalid username-password pair or user is disabled."));
+    let user = match node_login::authenticate(cx.shared(), user, password) {
+        Login::As(user) => user,
+        // HELLO takes a successful AUTH for a login.
+        Login::Unchanged if cx.args.len() == 3 => return Ok(()),
+        Login::Loading => return Err(Error::text("LOADING Redis is loading the dataset in memory")),
+        refused => {
+            let context = if cx.session.in_multi() { Context::Multi } else { Context::Toplevel };
+            cx.host.log_denied(Reason::Auth, context, cx.args[0], user);
+            return Err(match refused {
+                Login::NotMeant => node_login::NOT_MEANT,
+                _ => Error::text("WRONGPASS invalid username-password pair or user is disabled."),
+            });
+        }
     };
     cx.host.client.set_user(&user);
     cx.session.users_epoch = epoch;

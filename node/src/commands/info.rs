@@ -319,6 +319,9 @@ fn clients<E: Env>(i: &mut Info<'_, E>) {
     i.line("paused_reason", reason);
     i.line("paused_actions", actions);
     i.line("paused_timeout_milliseconds", pause.left(now).as_millis() as u64);
+    let refuses =
+        crate::health::refusal(i.shared).map_or(crate::health::Refuses::None, |finding| finding.refuses);
+    i.line("refused_commands", refuses.name());
 }
 
 fn memory_section<E: Env>(i: &mut Info<'_, E>) {

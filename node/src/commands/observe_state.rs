@@ -1,27 +1,20 @@
 //! The field `state` of OBSERVE HISTORY: what a node is like now, beside its numbers.
 
 use crate::env::Env;
-use crate::memory::usage;
+use crate::health::{self, Refuses};
 use crate::regions::status;
 use crate::shared::Shared;
-use engine::execute::sharing::Sharing;
-use engine::settings::EvictionPolicy;
 use proto::resp::{Fields, Reply};
-
-pub(super) const IS_FULL: &str = "maxmemory is reached, and no key may be evicted";
-pub(super) const IS_DOWN: &str = "the cluster is down";
-pub(super) const LACKS_LEASE: &str = "the primary has no lease from the voters";
-pub(super) const LACKS_REPLICAS: &str = "too few replicas are in sync";
-pub(super) const IS_BEHIND: &str = "the region is behind, or is a copy";
 
 pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
     let status = shared.status(shared.env.now().mono);
-    let (space, refusal) = (shared.http.disk_space(), refusal(shared));
+    let (space, findings) = (shared.http.disk_space(), health::findings(shared));
+    let refusal = findings.first().filter(|finding| finding.refuses <= Refuses::Writes);
     let has_history = shared.config().get("http-port") != "0";
     out.fields(|f| {
         f.field("has_history").bool(has_history);
-        f.text_or_null("refuses", refusal.map(|(what, _)| what));
-        f.text_or_null("refuses_because", refusal.map(|(_, why)| why));
+        f.text_or_null("refuses", refusal.map(|finding| finding.refuses.name()));
+        f.text_or_null("refuses_because", refusal.map(|finding| &*finding.cause));
         f.text("durability", shared.config().get("durability"));
         f.field("is_link_up").bool(status.is_replica && status.is_link_up);
         f.int_or_null("disk_free_bytes", space.map(|(free, _)| free as i64));
@@ -30,52 +23,15 @@ pub fn write<E: Env>(shared: &Shared<E>, out: &mut Reply) {
         backup(shared, f);
         feeds(shared, f);
         region(shared, f.field("region"));
+        f.list("findings", &findings, |out, finding| {
+            out.fields(|f| {
+                f.text("refuses", finding.refuses.name());
+                f.text("code", finding.code);
+                f.text("cause", &*finding.cause);
+                f.text("advice", finding.advice);
+            });
+        });
     });
-}
-
-/// Whether a primary refuses `all` commands on its keys or only `writes`, and why. Follows `engine::execute::admission`.
-pub(super) fn refusal<E: Env>(shared: &Shared<E>) -> Option<(&'static str, &'static str)> {
-    let (status, settings) = (shared.status(shared.env.now().mono), shared.settings());
-    let is_down = settings.engine.cluster_require_full_coverage
-        && shared.view.load().as_ref().is_some_and(|view| !view.is_ok);
-    let lacks_lease = settings.is_cluster && !status.is_replica && !status.has_lease;
-    let is_behind = shared.regions.data.registry().is_some_and(|known| known.phase == regions::Phase::Behind);
-    Some(match () {
-        () if status.is_loading => ("all", "data are being loaded"),
-        () if shared.backup.is_restoring.load(std::sync::atomic::Ordering::Relaxed) => {
-            ("all", "restore-from has not filled them yet")
-        }
-        () if status.is_busy => ("all", "a script runs for too long"),
-        () if is_down && !settings.engine.cluster_allow_reads_when_down => ("all", IS_DOWN),
-        () if lacks_lease => ("all", LACKS_LEASE),
-        () if is_down => ("writes", IS_DOWN),
-        () if status.sharing == Sharing::Unconfirmed => {
-            ("all", "the latest users and functions may be missing")
-        }
-        () if status.is_replica => return None,
-        () if status.is_log_failing => ("writes", "the AOF cannot be written"),
-        () if status.is_save_failing => ("writes", "the RDB file cannot be saved"),
-        () if status.is_short_of_copies || settings.engine.min_replicas_to_write > status.good_replicas => {
-            ("writes", LACKS_REPLICAS)
-        }
-        () if is_behind => ("writes", IS_BEHIND),
-        () if shared.regions.data.is_ledger_full.load(std::sync::atomic::Ordering::Relaxed) => {
-            ("writes", "the changes kept for an unreachable region exceed region-ledger-max")
-        }
-        () if shared.pause.holds_writes(shared.env.now().mono) => ("writes", "CLIENT PAUSE holds them"),
-        () if is_full(shared) => ("writes", IS_FULL),
-        () => return None,
-    })
-}
-
-fn is_full<E: Env>(shared: &Shared<E>) -> bool {
-    let (settings, keyspace) = (shared.settings(), &shared.engine.keyspace);
-    let (limit, policy) = (settings.engine.maxmemory, settings.engine.maxmemory_policy);
-    let has_expiring = || (0..keyspace.databases()).any(|db| keyspace.expires_len(db) > 0);
-    let may_evict = policy != EvictionPolicy::NoEviction && (!policy.is_volatile() || has_expiring());
-    let may_make_room = may_evict || shared.cold.makes_room(shared.env.now().mono);
-    let lost = shared.room.lost.load(std::sync::atomic::Ordering::Relaxed);
-    limit > 0 && !may_make_room && keyspace.used_bytes() + usage::counted(shared) + lost > limit
 }
 
 /// `rdb` and `aof` are `off`, `ok`, `writing` or `failed`.

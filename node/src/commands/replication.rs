@@ -137,6 +137,11 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         cx.out.simple(&own.ok_or(Error::text("ERR This server is not a node of a cluster"))?);
         return Ok(HostOutcome::Done);
     }
+    if cx.args.len() == 3 && cx.is_word(1, replica::state::TERM_START_OPTION) {
+        let start = cx.shared().replication.state().term_start;
+        cx.out.int(start.0 as i64);
+        return Ok(HostOutcome::Done);
+    }
     if cx.args.len() == 3 && cx.is_word(1, replica::state::LEVEL_OPTION) {
         return replconf_level(cx);
     }

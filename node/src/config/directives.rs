@@ -1294,6 +1294,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "A second secret that the bus accepts, while cluster-secret is changed.",
     ),
     d(
+        "cluster-restored",
+        Text,
+        "",
+        AtStart,
+        "Any word, such as the date, if the node starts from restored or copied files. It counts for one start.",
+    ),
+    d(
         "cluster-seeds",
         Words,
         "",

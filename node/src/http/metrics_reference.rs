@@ -14,7 +14,7 @@ Counters start at 0 with the process. `shoal-server --print metrics` prints this
 
 /// The lines of INFO that are more than a number, or that stand in no table.
 const OTHER_LINES: &str = "\
-# Clients\ncluster_connections:0\ncluster_enabled:0
+# Clients\nrefused_commands:\ncluster_connections:0\ncluster_enabled:0
 # Replication\nrole:slave\nmaster_link_status:up\nmaster_last_io_seconds_ago:0\nmaster_sync_in_progress:0\nslave_repl_offset:0\nslave0:
 # Commandstats\ncmdstat_get:
 # Latencystats\nlatency_percentiles_usec_get:p50=0

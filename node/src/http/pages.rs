@@ -145,7 +145,7 @@ pub async fn answer<E: Env, B: Body>(
     };
     match route {
         Route::Live => Page::sentence(StatusCode::OK, "The server runs."),
-        Route::Ready => match ready::obstacle(shared) {
+        Route::Ready => match crate::health::obstacle(shared) {
             None => Page::sentence(
                 StatusCode::OK,
                 &format!("The server is ready for clients.{}", ready::remark(shared)),

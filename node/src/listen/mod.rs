@@ -454,8 +454,7 @@ impl<E: Env> Shared<E> {
 
 fn admit<E: Env>(shared: &Shared<E>, peer: std::net::SocketAddr) -> Result<(), &'static str> {
     let settings = shared.settings();
-    let count: usize = shared.load.iter().map(|l| l.load(Ordering::Relaxed)).sum();
-    if !shared.clients.has_room_for(peer, count + shared.upstream.clients(), settings.maxclients) {
+    if !shared.clients.has_room_for(peer, shared.connection_count(), settings.maxclients) {
         return Err("-ERR max number of clients reached\r\n");
     }
     if shared.is_protected_from(peer) {

@@ -20,6 +20,8 @@ pub struct Slots {
     known: Box<[Known; Slot::COUNT]>,
     /// What was looked at last: whether slots leave, and the version.
     seen: (bool, (u64, Epoch)),
+    /// Most versions of a large cluster leave it as it is.
+    own: Own,
     /// Version at which slots left last.
     left_at: Epoch,
     /// Slots that have left, and of which clients do not know yet where they are.
@@ -50,6 +52,7 @@ impl Default for Slots {
         Slots {
             known: Box::new([Known::Elsewhere; Slot::COUNT]),
             seen: Default::default(),
+            own: Own::default(),
             left_at: Epoch(0),
             waiting: 0,
         }
@@ -71,7 +74,12 @@ impl Slots {
             return None;
         }
         self.seen = seen;
-        let owners = Owners::new(topology, me, is_handing_over);
+        let own = Own::of(topology, me, is_handing_over);
+        if self.waiting == 0 && self.own == own {
+            return None;
+        }
+        self.own = own;
+        let owners = Owners::new(topology, &self.own.leaving);
         let gone = Slot::all().filter(|slot| self.known[slot.index()] != Known::Elsewhere);
         let gone: Vec<Slot> = gone.filter(|slot| owners.of(*slot) != Some(me)).collect();
         if gone.len() > self.waiting {
@@ -126,6 +134,24 @@ impl Slots {
     }
 }
 
+/// The slots that this node serves, and those of them that are about to leave.
+#[derive(Default, PartialEq)]
+struct Own {
+    slots: Vec<SlotRange>,
+    leaving: Vec<SlotRange>,
+}
+
+impl Own {
+    fn of(topology: &Topology, me: NodeId, is_handing_over: bool) -> Own {
+        let Some(shard) = topology.shard_of(me).filter(|shard| shard.primary.node == me) else {
+            return Own::default();
+        };
+        let slots = topology.slots_of(shard.id);
+        let moving = topology.moves.iter().filter(|m| m.from == shard.id).flat_map(|m| &m.slots);
+        Own { leaving: if is_handing_over { slots.clone() } else { moving.copied().collect() }, slots }
+    }
+}
+
 /// The primary of each slot.
 struct Owners {
     by_slot: Vec<Option<NodeId>>,
@@ -133,16 +159,13 @@ struct Owners {
 }
 
 impl Owners {
-    fn new(topology: &Topology, me: NodeId, is_handing_over: bool) -> Owners {
+    fn new(topology: &Topology, leaving: &[SlotRange]) -> Owners {
         let mut owners = Owners { by_slot: vec![None; Slot::COUNT], leaving: vec![false; Slot::COUNT] };
         for owned in &topology.owners {
             let primary = topology.shard(owned.shard).map(|shard| shard.primary.node);
-            let slots = owned.range.first.index()..=owned.range.last.index();
-            owners.by_slot[slots.clone()].fill(primary);
-            owners.leaving[slots].fill(is_handing_over && primary == Some(me));
+            owners.by_slot[owned.range.first.index()..=owned.range.last.index()].fill(primary);
         }
-        let own = topology.shard_of(me).filter(|shard| shard.primary.node == me).map(|shard| shard.id);
-        for range in topology.moves.iter().filter(|m| Some(m.from) == own).flat_map(|m| &m.slots) {
+        for range in leaving {
             owners.leaving[range.first.index()..=range.last.index()].fill(true);
         }
         owners

@@ -145,6 +145,10 @@ impl Metrics {
                     *errors.entry(code).or_default() += part(value, "count").parse().unwrap_or(0);
                 }
                 "Keyspace" => {}
+                "Clients" if *name == "refused_commands" => {
+                    let from = "refused_commands: 1, with the commands on keys that the node refuses now as its label: all, writes, some or none.";
+                    self.add("shoal_refused_commands", G, from, &[("commands", value)], 1)
+                }
                 "Cold" if *name == "cold_state" => {
                     let from = "cold_state: 1, with the state of cold-dir as its label.";
                     self.add("shoal_cold_state", G, from, &[("state", value)], 1)

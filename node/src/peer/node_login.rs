@@ -1,8 +1,8 @@
-//! H9: with `cluster-secret`, a node logs in at another by a proof of the secret that names the cluster and the intended node.
+//! H9: a node logs in at another with a proof that names the cluster and the intended node. Its key is `cluster-secret`, which may be empty.
 //!
 //! The password of its AUTH is [`PREFIX`], the proof, and `masterauth`. Like any password it is secret only under TLS.
 //!
-//! Invariant: a proof alone gives no more than the rights of the receiver's own `masteruser`.
+//! Invariant: a proof of a secret gives no more than the rights of the receiver's own `masteruser`. One without a secret gives none.
 
 use super::target::{Target, node_user};
 use crate::config::bytes::to_bytes;
@@ -17,16 +17,18 @@ use sha2::Sha256;
 use std::sync::Arc;
 
 const PREFIX: &[u8] = b"\0shoal-node 1\0";
+/// Instead of [`PREFIX`] if the node has neither a secret nor a login. The connection keeps its user, such as that of a certificate.
+const PREFIX_WITHOUT_LOGIN: &[u8] = b"\0shoal-node 0\0";
 const PROOF_BYTES: usize = 32;
 /// Routers try again after this code: the member may get its address back.
-const NOT_MEANT: Error =
+pub(crate) const NOT_MEANT: Error =
     Error::text("CLUSTERDOWN The login is for another node, or its cluster-secret differs");
 
 impl Target {
-    /// Adds the proof for this member to the login, if there is a secret and the member can read it.
+    /// Adds the proof for this member to the login, if the member can read it.
     pub(crate) fn with_proof<E: Env>(self, shared: &Shared<E>, member: NodeId) -> Target {
         let (settings, topology) = (shared.settings(), shared.topology.load());
-        let Some(topology) = topology.as_ref().filter(|_| !settings.cluster_secret.is_empty()) else {
+        let Some(topology) = topology.as_ref() else {
             return self;
         };
         // A member without a level may not have been heard yet. An older one takes any password if it needs none.
@@ -37,40 +39,65 @@ impl Target {
             return self;
         }
         let proof = proof(&settings.cluster_secret, topology.cluster, member).finalize().into_bytes();
+        if settings.cluster_secret.is_empty() && self.login.is_empty() {
+            return Target {
+                login: vec![b"default".to_vec(), [PREFIX_WITHOUT_LOGIN, &proof].concat()],
+                ..self
+            };
+        }
         let password = [PREFIX, &proof, &to_bytes(&settings.masterauth)].concat();
-        Target { login: vec![to_bytes(node_user(&settings)), password], ..self }
+        // A replica without `masteruser` names no user, as in Redis.
+        let has_user = self.login.len() > 1 || !settings.cluster_secret.is_empty();
+        let user = has_user.then(|| to_bytes(node_user(&settings)));
+        Target { login: user.into_iter().chain([password]).collect(), ..self }
     }
 }
 
-/// The user that AUTH names, for clients and nodes alike. `None`: the password is wrong.
-pub(crate) fn authenticate<E: Env>(
-    shared: &Shared<E>,
-    name: &[u8],
-    password: &[u8],
-) -> Result<Option<Arc<User>>, Error> {
-    let Some((shown, password)) =
-        password.strip_prefix(PREFIX).and_then(|rest| rest.split_at_checked(PROOF_BYTES))
+/// Whether these words of AUTH name the node that is meant.
+pub(super) fn has_proof(login: &[Vec<u8>]) -> bool {
+    login.last().is_some_and(|password| without_prefix(password).is_some())
+}
+
+fn without_prefix(password: &[u8]) -> Option<&[u8]> {
+    password.strip_prefix(PREFIX).or_else(|| password.strip_prefix(PREFIX_WITHOUT_LOGIN))
+}
+
+/// What AUTH comes to, for clients and nodes alike.
+pub(crate) enum Login {
+    As(Arc<User>),
+    /// The connection keeps its user.
+    Unchanged,
+    WrongPassword,
+    /// The proof is for another node, or of another secret.
+    NotMeant,
+    /// This node does not know its ids yet.
+    Loading,
+}
+
+pub(crate) fn authenticate<E: Env>(shared: &Shared<E>, name: &[u8], given: &[u8]) -> Login {
+    let by_password =
+        |password| shared.users.authenticate(name, password).map_or(Login::WrongPassword, Login::As);
+    let Some((shown, password)) = without_prefix(given).and_then(|rest| rest.split_at_checked(PROOF_BYTES))
     else {
-        return Ok(shared.users.authenticate(name, password));
+        return by_password(given);
     };
     let (settings, topology, view) = (shared.settings(), shared.topology.load(), shared.view.load());
     let Some((topology, view)) = topology.as_ref().zip(view.as_ref()) else {
-        return Err(if settings.is_cluster {
-            Error::text("LOADING Redis is loading the dataset in memory")
-        } else {
-            NOT_MEANT
-        });
+        return if settings.is_cluster { Login::Loading } else { Login::NotMeant };
     };
-    let fits = |secret: &str| {
-        !secret.is_empty() && proof(secret, topology.cluster, view.myself).verify_slice(shown).is_ok()
-    };
-    if !fits(&settings.cluster_secret) && !fits(&settings.cluster_secret_also) {
-        return Err(NOT_MEANT);
+    let fits = |secret: &str| proof(secret, topology.cluster, view.myself).verify_slice(shown).is_ok();
+    let knows_secret = [&settings.cluster_secret, &settings.cluster_secret_also]
+        .iter()
+        .any(|secret| !secret.is_empty() && fits(secret));
+    if !knows_secret && !fits("") {
+        Login::NotMeant
+    } else if given.starts_with(PREFIX_WITHOUT_LOGIN) {
+        Login::Unchanged
+    } else if knows_secret && name == to_bytes(node_user(&settings)) {
+        shared.users.get(name).filter(|user| user.is_enabled).map_or(Login::WrongPassword, Login::As)
+    } else {
+        by_password(password)
     }
-    if name == to_bytes(node_user(&settings)) {
-        return Ok(shared.users.get(name).filter(|user| user.is_enabled));
-    }
-    Ok(shared.users.authenticate(name, password))
 }
 
 fn proof(secret: &str, cluster: ClusterId, member: NodeId) -> Hmac<Sha256> {

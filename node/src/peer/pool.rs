@@ -207,6 +207,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
 
     async fn carry_out(&mut self, request: &Request, login: &[Vec<u8>]) -> Answer {
         let was_new = std::mem::replace(&mut self.is_new, false);
+        if was_new && super::node_login::has_proof(login) {
+            // H9: another server at this address would refuse the login, and still run the commands behind it.
+            self.connection.set_timeout(request.timeout);
+            if let Err(end) = self.connection.log_in(login).await {
+                let text = match &end {
+                    LinkEnd::Refused(text) => format!("{REFUSED}{text}"),
+                    _ => "IOERR error or timeout reading to target instance".into(),
+                };
+                return Answer::failed(text, end);
+            }
+        }
         let mut head = Vec::new();
         // Each time, as Redis does: the password may have changed.
         auth_command(login).inspect(|command| encode_command(command, &mut head));
@@ -251,10 +262,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
     }
 }
 
+const REFUSED: &str = "ERR Target instance replied with error: ";
+
 /// What a client is told of an error reply.
 pub fn failure(reply: &Value) -> Option<String> {
     match reply {
-        Value::Error(text) => Some(format!("ERR Target instance replied with error: {text}")),
+        Value::Error(text) => Some(format!("{REFUSED}{text}")),
         _ => None,
     }
 }

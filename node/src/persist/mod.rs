@@ -37,7 +37,7 @@ pub use file_claim::{Claim, Claims};
 pub use flush::emptied;
 pub use load::{Beside, LoadError, LoadRule, Loaded, RdbLoader};
 pub use rdb_save::FileSink;
-pub(crate) use rdb_save::{TEMPORARY, TEMPORARY_FOR_REPLICA};
+pub(crate) use rdb_save::{TEMPORARY, TEMPORARY_FOR_REPLICA, save};
 pub use replay::{Applied, Applier, ApplyError};
 pub use snapshot::{SnapshotDone, SnapshotError, SnapshotRequest, SnapshotSink, SnapshotStart, snapshot};
 pub use state::{

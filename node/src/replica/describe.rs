@@ -124,7 +124,8 @@ impl ReplicationState {
             let topology = shared.topology.load();
             let node = shared.view.load().as_ref().map(|view| view.myself);
             let shard = topology.as_ref().zip(node).and_then(|(t, node)| t.shard_of(node));
-            line("in_sync_copies", &shard.map_or(0, |s| if s.strict { s.in_sync.len() } else { 0 }));
+            let listed = shard.map_or(0, |s| if s.strict { s.in_sync.len() } else { 0 });
+            line("in_sync_copies", &listed.saturating_sub(state.silent_copies).max(listed.min(1)));
         }
         line("master_replid", &state.history.replid());
         line("master_replid2", &state.history.replid2());

@@ -239,6 +239,12 @@ async fn introduce<E: Env>(
         let [node, generation, tenure] = words.each_ref().map(|w| w.as_bytes());
         wire.command(&[b"REPLCONF", b"shoal-node", node, generation, tenure]).await?;
         identity::check(shared, target.tenure, level, wire).await?;
+        let mut term_start = None;
+        if level >= Some(FeatureLevel::BEST_COPY) {
+            wire.command(&[b"REPLCONF", super::state::TERM_START_OPTION.as_bytes(), b"?"]).await?;
+            term_start = wire.line().await?.strip_prefix(':').and_then(|number| number.parse().ok());
+        }
+        shared.replication.state().term_start = Offset(term_start.unwrap_or(0));
     }
     Ok(())
 }

@@ -98,7 +98,12 @@ const ROUND: Duration = Duration::from_millis(100);
 
 async fn rounds<E: Env>(shared: &Arc<Shared<E>>) {
     let mut ticket = storage::lock_queue::Ticket::default();
+    let mut seen = Default::default();
     loop {
+        let stream = (shared.feed.committed_end(), shared.replication.turn());
+        if std::mem::replace(&mut seen, stream) != stream {
+            shared.replication.stream_moved.notify_waiters();
+        }
         let now = shared.env.now().mono;
         failover::step(shared, &mut ticket);
         let pause = {

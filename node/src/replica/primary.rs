@@ -97,6 +97,8 @@ struct Link<'a, E: Env> {
 
 /// Looks at limits and silence.
 const LOOK: Duration = Duration::from_millis(100);
+/// The same while the replica has been sent all.
+const LOOK_AT_REST: Duration = Duration::from_secs(1);
 /// A replica sends short commands only.
 const INPUT_BYTES_MAX: usize = 64 * 1024;
 /// Bytes taken from the feed at a time.
@@ -195,6 +197,7 @@ impl<E: Env> Link<'_, E> {
     async fn listen(&self) -> End {
         // It runs on through acknowledgements: a replica that sends many may fall behind all the same.
         let mut look = std::pin::pin!(tokio::time::sleep(LOOK));
+        let mut is_at_rest = false;
         loop {
             let read = poll_fn(|cx| match self.connection.is_closed() {
                 true => Poll::Ready(Err(End::Killed)),
@@ -210,9 +213,17 @@ impl<E: Env> Link<'_, E> {
                     }
                     Err(end) => Some(end),
                 },
-                () = &mut look => {
+                () = self.shared.replication.stream_moved.notified(), if is_at_rest => {
+                    is_at_rest = false;
                     look.set(tokio::time::sleep(self.shared.env.until_next(LOOK)));
                     self.check().err()
+                }
+                () = &mut look => {
+                    let end = self.check().err();
+                    is_at_rest = self.is_online.get() && self.connection.client.output_bytes.load(Ordering::Relaxed) == 0;
+                    let period = if is_at_rest { LOOK_AT_REST } else { LOOK };
+                    look.set(tokio::time::sleep(self.shared.env.until_next(period)));
+                    end
                 }
             };
             if let Some(end) = end {

@@ -38,6 +38,8 @@ pub struct ReplicationState {
     pub(super) stream: StreamQueue,
     /// For the timer: a client waits, or a planned failover may go on.
     pub(super) round_due: Notify,
+    /// For links to replicas that are at rest: the stream has grown, or its history has changed.
+    pub(super) stream_moved: Notify,
     /// Full syncs that wait for a snapshot, and where the control thread finds them.
     pub(super) syncs: mpsc::UnboundedSender<super::sync_queue::Job>,
     pub(super) syncs_inbox: Mutex<Option<super::sync_queue::Inbox>>,
@@ -69,6 +71,10 @@ pub struct State {
     pub(super) recovered: Option<(Epoch, Offset)>,
     /// In a cluster: the term and shard of the data, as snapshots name them. At first that of the snapshot that was loaded.
     pub(crate) snapshot_term: Option<String>,
+    /// In a cluster: the offset at which the term of this primary, or of the one that it follows, began. 0: not known.
+    pub(crate) term_start: Offset,
+    /// Members of the in-sync set that are silent, and stay in it (D26).
+    pub(crate) silent_copies: usize,
     pub info: ReplInfo,
     pub acks: Acks,
     /// By client id: those that sent PSYNC or SYNC.
@@ -97,6 +103,9 @@ pub struct State {
 
 /// `REPLCONF shoal-level <level of the replica>` is answered with the level of the primary.
 pub(crate) const LEVEL_OPTION: &str = "shoal-level";
+
+/// `REPLCONF shoal-term-start ?` is answered with [`State::term_start`].
+pub(crate) const TERM_START_OPTION: &str = "shoal-term-start";
 
 /// What a replica says of itself before it asks for the stream.
 #[derive(Clone, Debug, Default)]
@@ -183,6 +192,8 @@ impl ReplicationState {
             is_history_loaded: false,
             recovered: None,
             snapshot_term: None,
+            term_start: Offset(0),
+            silent_copies: 0,
             info: ReplInfo::default(),
             acks: Acks::default(),
             diverged: BTreeMap::new(),
@@ -210,6 +221,7 @@ impl ReplicationState {
             target_changed: Notify::new(),
             stream: StreamQueue::default(),
             round_due: Notify::new(),
+            stream_moved: Notify::new(),
             acknowledged: Notify::new(),
             log_synced: Notify::new(),
             tenure: AtomicU64::new(0),

@@ -55,7 +55,8 @@ pub async fn survive<E: Env>(shared: &Shared<E>, instant: Instant, copies: Copie
     }
     let mut next_question = 0;
     for looks in 0.. {
-        let (is_gated, released) = (shared.state.is_gated.load(Ordering::SeqCst), shared.released());
+        let (is_gated, released) =
+            (shared.state.is_gated.load(Ordering::SeqCst), shared.released_for_waiter());
         let silence_max = if copies == Copies::Online { Duration::MAX } else { SILENCE_MAX };
         let now = shared.env.now().mono;
         let is_replicated =

@@ -524,6 +524,7 @@ pub async fn greet<E: Env>(
             shown if shown.as_text() == Some(&id.to_string()) => {}
             _ => return Err(LinkEnd::Io(io::Error::other("the server at its address has not shown its id"))),
         }
+        shared.control.refused_logins.remove(id);
         // Only now, since a greeting may change data.
         commands.clear();
         for Greeting::Need(command) | Greeting::Wish(command) in greeting {
@@ -546,6 +547,9 @@ pub async fn greet<E: Env>(
     greet.await.map_err(|end| match end {
         LinkEnd::Refused(text) if is_passing(&text) => Refused::Io(io::Error::other(text)),
         LinkEnd::Refused(text) => {
+            if text.starts_with("NOAUTH") || text.starts_with("WRONGPASS") {
+                shared.control.refused_logins.add(id, shared.env.now().mono);
+            }
             tracing::warn!(node = %id, "a node refuses commands of clients of this one's router-port: {text}");
             Refused::Denied(format!("-{text}\r\n").into_bytes())
         }

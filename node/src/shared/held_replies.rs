@@ -70,6 +70,14 @@ impl<E: Env> Shared<E> {
         Released { end, term: self.state.term.load(Ordering::Acquire) }
     }
 
+    /// As [`Shared::released`], for a task that waits until it may pass on more of the stream (D26).
+    pub(crate) fn released_for_waiter(&self) -> Released {
+        if self.state.is_short_of_copies.load(Ordering::Relaxed) {
+            self.state.is_release_awaited.store(true, Ordering::SeqCst);
+        }
+        self.released()
+    }
+
     /// Lets held replies go whose units end at or before `end`.
     fn release(&self, end: u64) {
         let has_moved = self.state.released.fetch_max(end, Ordering::SeqCst) < end;
@@ -142,8 +150,7 @@ impl<E: Env> Shared<E> {
         self.inboxes.iter().for_each(|m| m.post(WorkerMessage::Released));
     }
 
-    /// A term begins whose set holds nothing for certain yet: nothing is allowed to leave, not even what is read of
-    /// earlier terms (D13). So it is when synchronous replication begins within a term.
+    /// Holds all replies, also to reads, until the in-sync set has confirmed the stream (D13). A term or synchronous replication begins so.
     pub fn hold_all(&self) {
         let mut gates = self.gates();
         gates[reply_condition::IN_SYNC] = Some(0);

@@ -331,6 +331,11 @@ impl<E: Env> Shared<E> {
         settings.is_busy_for_all && self.engine.scripts.control.is_slow(now, settings.busy_reply_threshold_ms)
     }
 
+    /// At the workers, and at `router-upstream`.
+    pub(crate) fn connection_count(&self) -> usize {
+        self.load.iter().map(|load| load.load(Ordering::Relaxed)).sum::<usize>() + self.upstream.clients()
+    }
+
     /// The worker with the fewest clients, of those that serve.
     pub fn least_loaded(&self) -> usize {
         let load = |i: &usize| self.load[*i].load(Ordering::Relaxed);

@@ -213,16 +213,22 @@ impl Tls {
 
     /// Expired certificates are loaded, as in Redis: not every peer checks them.
     pub(crate) fn warn_of_expired(&self, now: proto::WallMs) {
+        for (kind, serial) in self.expired(now) {
+            tracing::warn!(
+                "TLS: the {kind} certificate with the serial number {serial} has expired. Replace it, or connections may fail"
+            );
+        }
+    }
+
+    /// The kind and the serial number of each certificate that has expired.
+    pub(crate) fn expired(&self, now: proto::WallMs) -> impl Iterator<Item = (&'static str, &str)> {
         let [server, client, authority] = self.lifetimes.each_ref().map(Option::as_ref);
         let client = client.filter(|client| Some(*client) != server);
-        for (kind, lifetime) in [("server", server), ("client", client), ("CA", authority)] {
-            if let Some(expired) = lifetime.filter(|lifetime| lifetime.until_s < now.0 / 1000) {
-                tracing::warn!(
-                    "TLS: the {kind} certificate with the serial number {} has expired. Replace it, or connections may fail",
-                    expired.serial
-                );
-            }
-        }
+        [("server", server), ("client", client), ("CA", authority)].into_iter().filter_map(
+            move |(kind, lifetime)| {
+                Some((kind, &*lifetime.filter(|lifetime| lifetime.until_s < now.0 / 1000)?.serial))
+            },
+        )
     }
 }
 

@@ -87,7 +87,7 @@ impl<E: Env> Worker<E> {
             if connection.output_bytes() == 0 || connection.is_cut() {
                 connection.wake();
             }
-            if connection.output_bytes() > 0 {
+            if connection.output_bytes() > 0 && !connection.is_closed() {
                 self.unsent.borrow_mut().clients.insert(connection.id);
                 is_left = true;
             }

@@ -272,6 +272,11 @@ impl<E: Env> Worker<E> {
             // A command that waits has shown nothing, so a change of roles need not end its connection.
             let ran = &batch.items[group.items.start..][..result.ran];
             result.is_data = ran.iter().any(|item| self.may_show_data(batch, item, is_hop));
+        } else if !is_touched
+            && batch_state.status.is_short_of_copies
+            && has_only_refused_writes(core.out.as_bytes())
+        {
+            result.is_data = false;
         } else if !result.is_plain && !is_touched && result.is_data {
             result.is_data = !self.asks_only_about_nodes(batch, &batch.items[group.items.clone()]);
         }
@@ -795,4 +800,10 @@ impl<E: Env> Worker<E> {
         }
         connection.put_back(input);
     }
+}
+
+/// D26: such replies show nothing, so they need not wait for the replica that is missed.
+#[cold]
+fn has_only_refused_writes(replies: &[u8]) -> bool {
+    replies.split_inclusive(|byte| *byte == b'\n').all(|line| line.starts_with(b"-NOREPLICAS "))
 }

@@ -146,8 +146,13 @@ mod tests {
     }
 
     fn is_trusted(root: &Made, own: &[u8], others: &[&Made]) -> bool {
+        is_trusted_by_any(&[root], own, others)
+    }
+
+    fn is_trusted_by_any(roots: &[&Made], own: &[u8], others: &[&Made]) -> bool {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let trust = Arc::new(Trust::new(vec![root.der().clone()], provider).unwrap());
+        let trust =
+            Arc::new(Trust::new(roots.iter().map(|root| root.der().clone()).collect(), provider).unwrap());
         let others: Vec<_> = others.iter().map(|other| other.der().clone()).collect();
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_700_000_000));
         trust.of_clients(true).unwrap().verify_client_cert(&own.into(), &others, now).is_ok()
@@ -164,6 +169,16 @@ mod tests {
             !is_trusted(&make("root", None, |_| ()), own.der(), &[&middle]),
             "the same name, another key"
         );
+    }
+
+    #[test]
+    fn an_authority_that_has_expired_vouches_for_nobody_and_spoils_no_other() {
+        let expired = make("old", None, |p| p.not_after = rcgen::date_time_ymd(2000, 1, 1));
+        let valid = make("new", None, |_| ());
+        for kind in [|_: &mut CertificateParams| (), |p: &mut CertificateParams| p.is_ca = IsCa::NoCa] {
+            let holds = |by| is_trusted_by_any(&[&expired, &valid], make("own", Some(by), kind).der(), &[]);
+            assert!(holds(&valid) && !holds(&expired));
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, RootCertStore,
     SignatureScheme,
 };
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use webpki::{EndEntityCert, KeyUsage};
 
@@ -24,6 +25,8 @@ use webpki::{EndEntityCert, KeyUsage};
 pub struct Trust {
     roots: Arc<RootCertStore>,
     certificates: Vec<CertificateDer<'static>>,
+    /// When each of them is valid, in seconds since 1970.
+    dates: Vec<RangeInclusive<i64>>,
     algorithms: WebPkiSupportedAlgorithms,
     provider: Arc<CryptoProvider>,
 }
@@ -39,7 +42,9 @@ impl Trust {
             roots.add(certificate.clone())?;
         }
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Trust { roots: Arc::new(roots), certificates, algorithms, provider })
+        let outlines = certificates.iter().map(|certificate| x509::outline(certificate));
+        let dates = outlines.map(|o| o.map_or(0..=i64::MAX, |o| o.not_before_s..=o.not_after_s)).collect();
+        Ok(Trust { roots: Arc::new(roots), certificates, dates, algorithms, provider })
     }
 
     /// Asks clients for certificates; `is_mandatory`: and closes those that have none.
@@ -54,6 +59,29 @@ impl Trust {
         let builder = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), self.provider.clone());
         let webpki = builder.build().map_err(|e| e.to_string())?;
         Ok(Arc::new(OfServers { trust: self.clone(), webpki }))
+    }
+
+    /// webpki ignores the dates of authorities, and OpenSSL does not. For a certificate that is trusted otherwise.
+    fn check_authority_dates(
+        &self,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let is_valid = |dates: &RangeInclusive<i64>| dates.contains(&(now.as_secs() as i64));
+        if self.dates.iter().all(is_valid) || self.certificates.contains(certificate) {
+            return Ok(());
+        }
+        let valid = self.roots.roots.iter().zip(&self.dates).filter(|(_, dates)| is_valid(dates));
+        let (roots, algorithms) = (Vec::from_iter(valid.map(|(root, _)| root.clone())), self.algorithms.all);
+        let verified = match Chain::new(certificate, others) {
+            Some(chain) => chain.verify(&roots, algorithms, usage, now),
+            None => EndEntityCert::try_from(certificate).and_then(|own| {
+                own.verify_for_usage(algorithms, &roots, others, now, usage, None, None).map(drop)
+            }),
+        };
+        verified.map_err(|_| CertificateError::Expired.into())
     }
 
     /// Whether a certificate that webpki refused for `error` is one of the kinds that we trust.
@@ -146,11 +174,11 @@ impl ClientCertVerifier for OfClients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.webpki.verify_client_cert(certificate, others, now).or_else(|error| {
-            self.trust
-                .second_look(certificate, others, KeyUsage::client_auth(), now, error)
-                .map(|()| ClientCertVerified::assertion())
-        })
+        if let Err(error) = self.webpki.verify_client_cert(certificate, others, now) {
+            self.trust.second_look(certificate, others, KeyUsage::client_auth(), now, error)?;
+        }
+        self.trust.check_authority_dates(certificate, others, KeyUsage::client_auth(), now)?;
+        Ok(ClientCertVerified::assertion())
     }
     fn verify_tls12_signature(
         &self,
@@ -193,12 +221,11 @@ impl ServerCertVerifier for OfServers {
             Ok(_)
             | Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            Err(error) => self
-                .trust
-                .second_look(certificate, others, KeyUsage::server_auth(), now, error)
-                .map(|()| ServerCertVerified::assertion()),
+            )) => {}
+            Err(error) => self.trust.second_look(certificate, others, KeyUsage::server_auth(), now, error)?,
         }
+        self.trust.check_authority_dates(certificate, others, KeyUsage::server_auth(), now)?;
+        Ok(ServerCertVerified::assertion())
     }
     fn verify_tls12_signature(
         &self,

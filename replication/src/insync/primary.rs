@@ -78,6 +78,8 @@ pub struct Primary {
     /// The primary of the term before: dropped at once, it is the likeliest to be dead (D8).
     former: Option<NodeId>,
     next_ask: Mono,
+    /// D26: with fewer responsive copies than this, silent members stay in the set.
+    keeps_below: usize,
 }
 
 #[derive(Debug)]
@@ -119,6 +121,7 @@ impl Primary {
             pending_drop: BTreeMap::new(),
             former: former.filter(|f| *f != me),
             next_ask: now.mono,
+            keeps_below: 0,
         }
     }
 
@@ -134,6 +137,17 @@ impl Primary {
     #[doc(hidden)]
     pub fn reconfigure(&mut self, class: Class, lag: Duration) {
         (self.settings.class, self.settings.lag) = (class, lag);
+    }
+    /// D26: the caller refuses writes below so many responsive copies, and no reply waits. So a silent member holds nobody up.
+    #[doc(hidden)]
+    pub fn keep_members_below(&mut self, copies: usize) {
+        self.keeps_below = copies;
+    }
+    /// The members of the set that keep up, and this node.
+    #[doc(hidden)]
+    pub fn responsive_copies(&self, now: Now) -> usize {
+        let others = self.shard.in_sync.iter().filter(|(node, _)| *node != self.me);
+        1 + others.filter(|(node, generation)| !self.should_leave(now, *node, *generation)).count()
     }
     pub fn shard(&self) -> &ShardState {
         &self.shard
@@ -193,16 +207,10 @@ impl Primary {
             goal: None,
         };
         let replica = self.replicas.entry(node).or_insert_with(|| Replica { ..fresh });
-        if replica.generation < generation {
-            // Another life of its data: what the former one held is gone.
-            *replica = Replica {
-                generation,
-                matched: Offset(0),
-                synced: Offset(0),
-                heard: now.mono,
-                is_diverged: false,
-                goal: None,
-            };
+        // A lower generation is a late message, unless the higher one has fallen silent: restored files begin with any (H10).
+        let is_silent = now.mono >= replica.heard + self.settings.lag;
+        if replica.generation < generation || replica.generation > generation && is_silent {
+            *replica = fresh;
         }
         replica
     }
@@ -270,18 +278,26 @@ impl Primary {
         let listed = self.shard.in_sync.iter().copied().filter(|(node, _)| *node != self.me);
         let pending = self.pending_add.iter().map(|(node, generation)| (*node, *generation));
         let members: Vec<(NodeId, Generation)> = listed.chain(pending).collect();
+        let is_short = self.keeps_below > 1 && self.responsive_copies(now) < self.keeps_below;
         for (node, generation) in members {
             let is_asked = self.pending_drop.contains_key(&node);
             if is_asked && !is_due {
                 continue;
             }
-            // D4: what has been asked is asked again until rev moves, whatever the member does meanwhile.
-            let is_unwanted = self.shard.unwanted.contains(&node);
-            if is_asked || is_unwanted || self.is_too_late(now, node, generation) {
+            let is_same_copy = |replica: &Replica| replica.generation == generation && !replica.is_diverged;
+            let is_kept = is_short && !is_asked && self.replicas.get(&node).is_none_or(is_same_copy);
+            if !is_kept && self.should_leave(now, node, generation) {
                 self.pending_drop.insert(node, generation);
                 asks.push(Ask::Drop { rev, node, generation });
             }
         }
+    }
+
+    /// D4: what has been asked is asked again until rev moves, whatever the member does meanwhile.
+    fn should_leave(&self, now: Now, node: NodeId, generation: Generation) -> bool {
+        self.pending_drop.contains_key(&node)
+            || self.shard.unwanted.contains(&node)
+            || self.is_too_late(now, node, generation)
     }
 
     fn is_too_late(&self, now: Now, node: NodeId, generation: Generation) -> bool {

@@ -44,8 +44,9 @@ impl World {
             {
                 continue;
             }
-            let view = gossip::view::build(core, node.clock(self.now).mono);
-            if !view.is_ok && view.slots_assigned() == proto::Slot::COUNT {
+            if !gossip::view::is_ok(core, node.clock(self.now).mono)
+                && topo.slots_assigned() == proto::Slot::COUNT
+            {
                 return self.fail(format!("n{} says CLUSTERDOWN, although no lease has run out", node.index));
             }
         }

@@ -66,7 +66,7 @@ impl World {
     }
 
     fn is_ok(&self, i: usize) -> bool {
-        gossip::view::build(self.core(i), self.nodes[i].clock(self.now).mono).is_ok
+        gossip::view::is_ok(self.core(i), self.nodes[i].clock(self.now).mono)
     }
 
     fn stop_cleanly(&mut self, i: usize) {
@@ -233,4 +233,108 @@ fn a18_primaries_serve_when_all_replicas_have_shut_down_and_get_their_voters_bac
             assert!(w.violation.is_none());
         }
     }
+}
+
+/// All copies restart. Replicas stay away or load for up to four node timeouts.
+#[test]
+fn a19_d27_a_better_copy_is_awaited_while_it_loads_and_named_if_it_is_silent() {
+    let mut named = 0;
+    for (durability, seed) in (1..90).map(|seed| ([Async, InSync, InSyncFsync][seed as usize % 3], seed)) {
+        let (mut w, mut rng) = (shard(durability, seed, None), Rng::new(seed));
+        let copies = [0, 1, 2].map(|i| {
+            let offset = [0, 100, rng.between(1, 99)][rng.below(3) as usize];
+            let (is_silent, late_ms) = (rng.chance(400), rng.between(1, 4 * TIMEOUT_MS));
+            w.restart_with(i, offset, if is_silent { late_ms } else { 1 });
+            w.nodes[i].loading_us = if is_silent { 0 } else { late_ms * 1000 };
+            (offset, is_silent)
+        });
+        w.pass(7 * TIMEOUT_MS);
+        let (promoted, _) = copies[w.primary().expect("the shard is served")];
+        for (i, (_, is_silent)) in copies.iter().enumerate().filter(|(_, (offset, _))| *offset > promoted) {
+            assert!(durability == Async && *is_silent, "seed {seed}: {copies:?}");
+            assert_eq!(
+                w.core(i).topology().passed_over_at(w.nodes[i].id),
+                Some(Offset(promoted)),
+                "seed {seed}"
+            );
+            named += 1;
+        }
+    }
+    assert!(named > 0);
+}
+
+#[test]
+fn a19_voters_grant_leases_while_they_load() {
+    let mut w = shard(Async, 1, None);
+    for voter in 3..6 {
+        w.restart_with(voter, 0, 1);
+        w.nodes[voter].loading_us = 20 * TIMEOUT_MS * 1000;
+    }
+    w.pass(5 * TIMEOUT_MS);
+    assert!(w.primary() == Some(0) && w.is_ok(0));
+    w.crash(0);
+    w.pass(3 * TIMEOUT_MS);
+    assert!(w.primary().is_some() && w.core(3).is_loading());
+}
+
+#[test]
+fn a19_a_primary_that_loads_keeps_its_last_writes_for_one_node_timeout() {
+    for (loading_ms, primary) in [(TIMEOUT_MS / 2, 0), (10 * TIMEOUT_MS, 1)] {
+        let mut w = shard(Async, 1, None);
+        w.restart_with(0, 101, 1);
+        w.nodes[0].loading_us = loading_ms * 1000;
+        w.pass(TIMEOUT_MS * 3 / 2);
+        assert_eq!(w.primary(), Some(primary));
+    }
+}
+
+/// The voters have restarted too, so they know no confirmed offset.
+#[test]
+fn h10_a_restored_replica_waits_for_its_primary() {
+    for (is_marked, primary) in [(true, 0), (false, 1)] {
+        let mut w = shard(InSyncFsync, 1, None);
+        for (i, offset, away_ms) in [(0, 100, 6 * TIMEOUT_MS), (1, 10, 1), (2, 100, 7 * TIMEOUT_MS)] {
+            w.restart_with(i, offset, away_ms);
+        }
+        for voter in 3..6 {
+            w.restart_with(voter, 0, 10);
+        }
+        if is_marked {
+            w.nodes[1].disk.as_mut().unwrap().mark_restored(1);
+        }
+        w.pass(9 * TIMEOUT_MS);
+        assert_eq!(w.primary(), Some(primary));
+    }
+}
+
+#[test]
+fn a19_a_primary_that_loads_is_awaited_if_its_replicas_are_known_to_lag() {
+    let mut w = shard(Async, 1, None);
+    w.feed(0, Event::Position(position(200)));
+    w.pass(100);
+    w.restart_with(0, 200, 1);
+    w.nodes[0].loading_us = 5 * TIMEOUT_MS * 1000;
+    w.pass(6 * TIMEOUT_MS);
+    assert_eq!(w.primary(), Some(0));
+}
+
+#[test]
+fn d27_members_are_named_after_a_takeover_or_a_restart_and_not_after_a_plain_failover() {
+    let named = |durability, act: fn(&mut World)| {
+        let mut w = shard(durability, 1, None);
+        w.crash(0);
+        w.crash(2);
+        act(&mut w);
+        w.pass(3 * TIMEOUT_MS);
+        assert_eq!(w.primary(), Some(1));
+        [0, 2].map(|i| w.core(1).topology().passed_over_at(w.nodes[i].id).map(|offset| offset.0))
+    };
+    assert_eq!([named(Async, |_| ()), named(InSyncFsync, |_| ())], [[None; 2]; 2]);
+    assert_eq!(named(InSyncFsync, |w| w.restart_with(1, 100, 1)), [Some(100); 2]);
+    let take_over = |w: &mut World| {
+        w.restart_with(1, 0, 1);
+        w.pass(2 * TIMEOUT_MS);
+        w.command(1, Command::Failover(FailoverMode::Takeover));
+    };
+    assert_eq!(named(InSync, take_over), [Some(0); 2]);
 }

@@ -123,6 +123,9 @@ impl World {
                 self.relocate(&Vec::from_iter(0..count), kind == Fault::SwapAll)
             }
             Fault::LoseVolume => self.lose_early_volume(target),
+            Fault::Restore => self.copy_or_restore(target, down),
+            Fault::StallDisk => self.nodes[target].disk_stalls_until = until,
+            Fault::ShutDownRow => self.shut_down_in_a_row(target),
             Fault::FallIll => self.fall_ill(target),
             Fault::Drain => self.drain(target),
             Fault::Force => self.command(other, Command::Failover(FailoverMode::Force)),
@@ -130,7 +133,7 @@ impl World {
     }
 
     /// The node says that it ends, and so hands over its vote (A18). It stays if it has the last copy.
-    fn shut_down(&mut self, node: usize) {
+    pub(super) fn shut_down(&mut self, node: usize) {
         let (life, at) = (self.nodes[node].life, self.now + self.fault_rng.below(60_000));
         if self.nodes[node].core.is_some() {
             self.feed(node, Event::Ending);
@@ -217,10 +220,8 @@ impl World {
         }
     }
 
-    /// Once a run, and never where a configuration in progress rests on fewer than three voters.
     fn lose_store(&mut self, target: usize, down: u64) {
-        let is_last = self.plan.has_data && !self.may_lose(target);
-        if is_last || self.nodes.iter().any(|n| n.stores_lost > 0) {
+        if !self.may_lose_store(target) {
             return;
         }
         self.crash_for(target, down);

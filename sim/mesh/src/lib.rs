@@ -15,6 +15,8 @@ pub mod linearize;
 mod net;
 mod node;
 mod plan;
+mod restarts;
+pub mod size;
 mod world;
 
 #[cfg(test)]

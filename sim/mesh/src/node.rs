@@ -20,6 +20,9 @@ pub struct SimNode {
     /// Counts restarts; what was meant for an earlier life is dropped.
     pub life: u32,
     pub frozen_until: u64,
+    pub disk_stalls_until: u64,
+    /// How long its next start loads.
+    pub loading_us: u64,
     pub inbox: VecDeque<Input>,
     pub pending: VecDeque<Effect>,
     /// A record on its way to the disk.
@@ -74,6 +77,8 @@ impl SimNode {
             disk: None,
             life: 0,
             frozen_until: 0,
+            disk_stalls_until: 0,
+            loading_us: 0,
             inbox: VecDeque::new(),
             pending: VecDeque::new(),
             syncing: None,
@@ -117,6 +122,10 @@ impl SimNode {
     pub fn generation_on_record(&self) -> Generation {
         let running = self.core.as_ref().map(|c| c.generation());
         running.or(self.disk.as_ref().map(|r| r.generation)).unwrap_or_default()
+    }
+    /// It runs, and has loaded its data.
+    pub fn has_loaded(&self) -> bool {
+        self.core.as_ref().is_some_and(|core| !core.is_loading())
     }
     pub fn is_frozen(&self, true_us: u64) -> bool {
         true_us < self.frozen_until

@@ -22,12 +22,14 @@ pub enum Profile {
     H,
     /// Empty nodes that form a cluster from their configuration, mend it and grow it.
     G,
+    /// R with slow loading, stalled disks, restored files, and shutdowns in a row.
+    L,
 }
 
 impl Profile {
     pub fn parse(name: &str) -> Option<Profile> {
         use Profile::*;
-        let all = [("R", R), ("Q", Q), ("D", D), ("S", S), ("O", O), ("C", C), ("H", H), ("G", G)];
+        let all = [("R", R), ("Q", Q), ("D", D), ("S", S), ("O", O), ("C", C), ("H", H), ("G", G), ("L", L)];
         all.into_iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, p)| p)
     }
 }
@@ -138,6 +140,12 @@ pub enum Fault {
     SwapAll,
     /// A node comes back empty and with another id, before the cluster has formed.
     LoseVolume,
+    /// A node's files are copied, or it starts from an earlier copy with `cluster-restored`.
+    Restore,
+    /// No fsync of a node ends for a while.
+    StallDisk,
+    /// Nodes are shut down one after the other.
+    ShutDownRow,
 }
 
 impl Fault {
@@ -220,6 +228,8 @@ pub struct Plan {
     pub dup_per_mille: u64,
     pub late_us: u64,
     pub fsync_us: u64,
+    /// A node that restarts loads for up to so long (A19).
+    pub loading_us: u64,
     pub faults: Vec<Fault>,
     pub fault_gap_us: (u64, u64),
     pub restart_us: (u64, u64),
@@ -275,6 +285,7 @@ impl Plan {
             loss_per_mille: if r.chance(500) { r.below(60) } else { 0 },
             dup_per_mille: if r.chance(500) { r.below(80) } else { 0 },
             late_us: 400 * MS,
+            loading_us: 0,
             fsync_us: if r.chance(500) { 0 } else { r.between(100, 4000) },
             faults: Fault::ALL.into_iter().filter(|_| r.chance(450)).collect(),
             fault_gap_us: (50 * MS, r.between(200, 900) * MS),
@@ -289,6 +300,7 @@ impl Plan {
             Profile::R | Profile::O => plan.make_data(r),
             Profile::H => plan.make_moves(r),
             Profile::G => plan.make_forming(r),
+            Profile::L => plan.make_slow_restarts(r),
             Profile::C => plan.make_care(r),
             Profile::D | Profile::S => plan.make_data_stress(r),
         }
@@ -323,14 +335,18 @@ impl Plan {
             self.old = (0..self.nodes).map(|_| r.chance(600)).collect();
         }
         let share = if is_their_day { 600 } else { 400 };
-        self.is_async = self.has_data && matches!(self.profile, Profile::R | Profile::O) && r.chance(share);
+        self.is_async =
+            self.has_data && matches!(self.profile, Profile::R | Profile::O | Profile::L) && r.chance(share);
         if self.is_async {
             self.data_class = DataClass::Fsync;
             // A disk that lies, or is lost, loses any number of writes in this class; so does a hand-over to whoever is
             // named, which no primary asks for.
             use Fault::*;
             let is_out = |f: &Fault| {
-                matches!(f, Shorten | LoseStore | Move | Impatient | AimedRestart | AimedSwap | Duel)
+                matches!(
+                    f,
+                    Shorten | LoseStore | Restore | Move | Impatient | AimedRestart | AimedSwap | Duel
+                )
             };
             self.faults.retain(|f| !is_out(f));
         }
@@ -357,6 +373,19 @@ impl Plan {
         self.clients = 5;
         self.faults_until_us = 7000 * MS;
         self.end_us = 12_000 * MS;
+    }
+
+    fn make_slow_restarts(&mut self, r: &mut Rng) {
+        self.make_data(r);
+        self.loading_us = r.between(20, 1200) * MS;
+        self.faults.retain(|_| r.chance(500));
+        self.faults.extend([
+            Fault::Crash,
+            Fault::Restore,
+            Fault::Restore,
+            Fault::StallDisk,
+            Fault::ShutDownRow,
+        ]);
     }
 
     fn make_moves(&mut self, r: &mut Rng) {

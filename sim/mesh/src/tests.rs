@@ -30,8 +30,8 @@ fn fresh_seeds_hold() {
 }
 
 #[test]
-fn clusters_move_form_and_grow() {
-    for profile in [Profile::H, Profile::G] {
+fn clusters_move_form_grow_and_load() {
+    for profile in [Profile::H, Profile::G, Profile::L] {
         let runs = batch(profile, 0..12, Mutant::None);
         assert!(runs.failures.is_empty(), "{:#?}", runs.failures);
     }

@@ -7,6 +7,7 @@ use super::invariants::{self, Ledger};
 use super::net::Net;
 use super::node::{SimNode, initial_topology};
 use super::plan::Plan;
+use super::restarts::CopiedFiles;
 use gossip::marks::{Mark, Marks};
 use gossip::rng::Rng;
 use gossip::{Core, Effect, Event, Message, Packet, Peer, Start};
@@ -77,6 +78,7 @@ pub struct Outcome {
 pub enum Input {
     Core(Event),
     Data(DataMsg),
+    Loaded,
 }
 
 pub(super) enum Happening {
@@ -101,6 +103,13 @@ pub(super) enum Happening {
     Restart {
         node: usize,
         life: u32,
+    },
+    Loaded {
+        node: usize,
+        life: u32,
+    },
+    ShutDown {
+        node: usize,
     },
     Thaw {
         node: usize,
@@ -192,6 +201,7 @@ pub struct World {
     pub(super) is_over: bool,
     pub(super) ledger: Ledger,
     pub(super) leases: Leases,
+    pub(super) copied_files: Option<CopiedFiles>,
     pub(super) care: Watch,
     pub(super) stats: Stats,
     marks: Marks,
@@ -255,6 +265,7 @@ impl World {
             is_over: false,
             ledger: Ledger::default(),
             leases: Leases::default(),
+            copied_files: None,
             care: Watch::default(),
             stats: Stats::default(),
             marks: Marks::default(),
@@ -346,11 +357,17 @@ impl World {
             }
             Happening::Synced { node, life } if self.nodes[node].life == life => self.on_synced(node),
             Happening::Restart { node, life } if self.nodes[node].life == life => self.start(node),
+            Happening::Loaded { node, life } if self.nodes[node].life == life => {
+                self.feed_input(node, Input::Loaded)
+            }
+            Happening::ShutDown { node } if !self.is_calm => self.shut_down(node),
             Happening::Thaw { node } => self.carry_on(node),
             Happening::Feed { node, life, event } if self.nodes[node].life == life => self.feed(node, event),
             Happening::Data { to, message } => self.feed_input(to, Input::Data(message)),
             Happening::DataTick { node } => {
-                self.on_data_tick(node);
+                if self.nodes[node].has_loaded() {
+                    self.on_data_tick(node);
+                }
                 self.carry_on(node);
                 self.schedule(self.now + TICK_US, Happening::DataTick { node });
             }
@@ -375,7 +392,7 @@ impl World {
         if self.nodes[i].core.is_some() {
             return;
         }
-        let now = self.nodes[i].clock(self.now);
+        let (now, is_loading) = (self.nodes[i].clock(self.now), self.begin_loading(i));
         let node = &mut self.nodes[i];
         let seed = self.plan.seed.wrapping_mul(31).wrapping_add(i as u64).wrapping_mul(31) + node.life as u64;
         if self.plan.has_data {
@@ -385,9 +402,10 @@ impl World {
         let recovered = Some((node.position.epoch, node.position.offset));
         let start = Start { record: node.disk.clone(), recovered, seed };
         let mut out = Vec::new();
-        node.core = Some(Core::new(node.config.clone(), start, now, &mut out));
+        let open = if is_loading { Core::loading } else { Core::new };
+        node.core = Some(open(node.config.clone(), start, now, &mut out));
         (node.timer_at, node.has_stepped) = (None, true);
-        node.is_copy_lost = false;
+        node.is_copy_lost &= is_loading;
         node.pending.extend(out);
         self.trace(i, "start", 0);
         self.carry_on(i);
@@ -417,10 +435,15 @@ impl World {
             if self.violation.is_some() || self.nodes[i].core.is_none() || self.nodes[i].is_busy(self.now) {
                 return;
             }
-            self.discard_if_due(i);
-            self.sync_data(i);
+            let has_loaded = self.nodes[i].has_loaded();
+            if has_loaded {
+                self.discard_if_due(i);
+                self.sync_data(i);
+            }
             match self.nodes[i].inbox.pop_front() {
                 None => break,
+                Some(Input::Loaded) => self.finish_loading(i),
+                Some(Input::Data(_)) if !has_loaded => {}
                 Some(Input::Data(message)) => self.on_data(i, message),
                 Some(Input::Core(event)) => {
                     let node = &mut self.nodes[i];
@@ -498,6 +521,7 @@ impl World {
         self.note_votes(&record);
         self.nodes[i].syncing = Some(record);
         let took = if self.plan.fsync_us == 0 { 0 } else { self.fault_rng.below(self.plan.fsync_us) };
+        let took = took + self.nodes[i].disk_stalls_until.saturating_sub(self.now);
         if took == 0 {
             self.write_record(i);
         } else {
@@ -710,7 +734,8 @@ impl World {
 
 /// A version in one line: each shard with its primary, members and set.
 fn describe(topo: &gossip::Topology) -> String {
-    let mut line = format!("VERSION {:?}", topo.order());
+    let voters = Vec::from_iter(topo.voters.iter().map(|voter| voter.node));
+    let mut line = format!("VERSION {:?} voters {voters:?}", topo.order());
     for s in &topo.shards {
         let set: Vec<String> = s.in_sync.iter().map(|c| format!("{:?}/{}", c.node, c.generation.0)).collect();
         let (primary, members) = (s.primary.node, &s.members);

@@ -2,17 +2,24 @@
 //!
 //! Runs seeds S, S+1, ... and prints seeds a minute, what the runs did, and for a failure the line that repeats it.
 
+use sim::mesh::size::{Phase, measure};
 use sim::mesh::{Batch, Mutant, Plan, Profile, parse_mutant, run};
 use std::time::Instant;
 
 fn main() {
     let args = Args::parse().unwrap_or_else(|what| {
         eprintln!(
-            "{what}\nusage: mesh [--seeds N] [--profile Q|R|D|S|O|C|H|G] [--seed S] [--mutation RULE] [--trace]"
+            "{what}\nusage: mesh [--seeds N] [--profile Q|R|D|S|O|C|H|G|L] [--seed S] [--mutation RULE] [--trace] | --size NODES"
         );
         std::process::exit(2);
     });
     let started = Instant::now();
+    if let Some(nodes) = args.size {
+        for Phase { name, lasted, median, busiest } in measure(nodes, &|| started.elapsed()) {
+            println!("{nodes} nodes, {name} of {lasted:?}: median {median:.1?}, busiest {busiest:.1?}");
+        }
+        return;
+    }
     let mut batch = Batch::default();
     for seed in args.first..args.first + args.seeds {
         let plan = Plan::from_seed(args.profile, seed).with_mutant(args.mutant);
@@ -42,11 +49,19 @@ struct Args {
     profile: Profile,
     mutant: Mutant,
     trace: bool,
+    size: Option<usize>,
 }
 
 impl Args {
     fn parse() -> Result<Args, String> {
-        let mut args = Args { seeds: 100, first: 1, profile: Profile::Q, mutant: Mutant::None, trace: false };
+        let mut args = Args {
+            seeds: 100,
+            first: 1,
+            profile: Profile::Q,
+            mutant: Mutant::None,
+            trace: false,
+            size: None,
+        };
         let mut words = std::env::args().skip(1);
         while let Some(word) = words.next() {
             let mut value = || words.next().ok_or(format!("{word} needs a value"));
@@ -62,6 +77,7 @@ impl Args {
                     let name = value()?;
                     args.mutant = parse_mutant(&name).ok_or(format!("no mutation {name}"))?;
                 }
+                "--size" => args.size = Some(number(value()?)? as usize),
                 "--trace" => args.trace = true,
                 _ => return Err(format!("unknown word {word}")),
             }

@@ -1,5 +1,6 @@
 //! What may run, here and now: an ordered list of gates, as in Redis's `processCommand`. Each refusal changes nothing.
 
+use super::closed::{self, WritesClosed};
 use super::exec_context::Status;
 use super::session::Face;
 use super::sharing::{self, Sharing};
@@ -15,7 +16,7 @@ use std::sync::atomic::Ordering;
 /// Flags of commands that some gate may refuse now, whichever client sends them; one look per batch instead of a list of gates
 /// per command.
 pub fn watched(status: &Status, settings: &Settings) -> u64 {
-    let is_stale = status.is_replica && !status.is_link_up && !settings.replica_serve_stale_data;
+    let is_stale = closed::is_stale(status, settings);
     let is_closed =
         status.is_loading || status.is_paused_for_all || status.is_changing_role || status.is_busy;
     if is_closed || is_stale || status.is_region_closed || status.sharing.is_closed() {
@@ -101,7 +102,7 @@ pub fn admit_as(
         )));
     }
     let status = &context.status;
-    let is_stale = status.is_replica && !status.is_link_up && !context.settings.replica_serve_stale_data;
+    let is_stale = closed::is_stale(status, context.settings);
     let common = flags & common_flags(session, spec);
     if is_stale && common & flag::STALE == 0 {
         return Err(Error::text(
@@ -125,7 +126,7 @@ pub fn admit_as(
     regions::admit(context, session, spec, args)
 }
 
-/// Refuses what uses keys while `restore-from` fills the shard. A primary without slots has nothing to wait for.
+/// Refuses what uses keys while `restore-from` fills the shard.
 #[cold]
 fn admit_while_restoring(
     context: &ExecContext,
@@ -133,9 +134,8 @@ fn admit_while_restoring(
     spec: &Spec,
     args: Args,
 ) -> Result<(), Error> {
-    let has_slots = context.status.is_replica || context.cluster.is_some_and(|view| view.me().serves_slots());
     if !context.engine.feed.is_restoring()
-        || !has_slots
+        || !closed::awaits_restore(&context.status, context.cluster)
         || spec.has(flag::ADMIN)
         || session.importing.is_some()
     {
@@ -197,21 +197,8 @@ pub(crate) fn may_write(context: &ExecContext, spec: &Spec) -> Result<(), Error>
         let is_refused = context.settings.replica_read_only && (context.cluster.is_none() || has_no_key);
         return if is_refused { Err(Error::ReadOnlyReplica) } else { Ok(()) };
     }
-    if status.is_log_failing {
-        return Err(Error::text(
-            "MISCONF Errors writing to the AOF file: the disk refuses. Writes are disabled.",
-        ));
-    }
-    if status.is_save_failing {
-        return Err(Error::text(
-            "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.",
-        ));
-    }
-    if context.settings.min_replicas_to_write > status.good_replicas {
-        return Err(Error::text("NOREPLICAS Not enough good replicas to write."));
-    }
-    if status.is_short_of_copies {
-        return Err(Error::text("NOREPLICAS Not enough in-sync copies to write."));
+    if let Some(closed) = WritesClosed::of(status, context.settings) {
+        return Err(closed.error());
     }
     if status.is_region_closed { regions::admit_write(context, spec) } else { Ok(()) }
 }
@@ -255,7 +242,7 @@ pub fn route(context: &ExecContext, session: &Session, slots: &[Slot], flags: u6
     let Some(owner) = view.owner(slot) else {
         return Err(Error::text("CLUSTERDOWN Hash slot not served"));
     };
-    if !view.is_ok && context.settings.cluster_require_full_coverage {
+    if closed::is_cluster_down(view, context.settings) {
         return match (context.settings.cluster_allow_reads_when_down, is_write) {
             (false, _) => Err(Error::CLUSTER_DOWN),
             (true, true) => {

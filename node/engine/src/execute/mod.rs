@@ -2,6 +2,8 @@
 
 pub mod admission;
 pub mod away;
+#[doc(hidden)]
+pub mod closed;
 pub mod command_context;
 pub(crate) mod conclude;
 #[doc(hidden)]

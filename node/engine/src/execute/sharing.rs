@@ -47,7 +47,6 @@ pub(super) fn admit(context: &ExecContext, session: &Session, spec: &Spec) -> Re
     let is_about_data = flags & (flag::WRITE | flag::READONLY | flag::SCRIPT | flag::PUBSUB) != 0
         || spec.command.group == Group::Scripting && !spec.has(flag::ALLOW_BUSY);
     let is_early_login = spec.has(flag::NO_AUTH) && context.status.sharing == Sharing::Awaited;
-    let may_be_stale =
-        context.settings.cluster_allow_reads_when_down && context.cluster.is_some_and(|view| !view.is_ok);
+    let may_be_stale = super::closed::allows_outdated_users(context.cluster, context.settings);
     if (is_about_data || is_early_login) && !may_be_stale { Err(UNCONFIRMED) } else { Ok(()) }
 }

@@ -49,8 +49,11 @@ pub(in crate::cluster) fn take_up_durability<E: Env>(shared: &Shared<E>, topolog
 
 /// As [`take_up`], before the data are loaded. `appendonly` says from which file.
 pub(in crate::cluster) fn take_up_before_loading<E: Env>(shared: &Shared<E>, topology: &Topology) {
+    // A19: the node may vote and lead while it loads.
+    let is_for_voters =
+        |name: &str| name.starts_with("cluster-") || ["durability", "heal", "min-in-sync"].contains(&name);
     let is_needed =
-        |name: &str| is_about_data(name) || ["durability", crate::config::changes::DIRECTIVE].contains(&name);
+        |name: &str| is_about_data(name) || is_for_voters(name) || name == crate::config::changes::DIRECTIVE;
     if let Some(next) = with_values(shared, decided(topology).filter(|(name, _)| is_needed(name))) {
         shared.publish_config(&next);
         *shared.config() = next;

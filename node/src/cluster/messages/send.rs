@@ -59,7 +59,7 @@ impl<E: Env> Sender<E> {
         self.identity.set((core.cluster(), core.id()));
         self.bus.senders.follow(&self.shared, view);
         let topology = core.topology();
-        let shard_of = |id: NodeId| topology.shard_of(id).map(|shard| shard.id);
+        let shard_of = |id: NodeId| core.shard_of(id).map(|shard| shard.id);
         let own_shard = shard_of(core.id());
         let peer = |id: NodeId| {
             let at = core.bus_address(id).filter(|at| !at.ip.is_empty() && at.port != 0)?;

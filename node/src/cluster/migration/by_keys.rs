@@ -16,8 +16,9 @@ pub fn has_former_keys<E: Env>(shared: &Shared<E>, slot: Slot) -> bool {
         return false;
     };
     shared.status(shared.env.now().mono).has_lease
-        && shared.engine.keyspace.has_keys(slot)
         && foreign_slots(&topology, view.me().shard, &[])[slot.index()]
+        // Last, since it waits for the slot's lock, which a script may hold if the slot is ours.
+        && shared.engine.keyspace.has_keys(slot)
 }
 
 /// At the target, before it takes a slot. Its former keys would count again. False: it has lost its lease, and deletes no more.

@@ -11,6 +11,8 @@ use storage::GateReader;
 
 /// To count the keys of a slot takes its lock, and there are thousands: those that were empty are looked at again this seldom.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
+/// Slots that are compared at once.
+const PIECE_SLOTS: usize = 256;
 
 /// What is known of the slots of others.
 pub struct Foreign {
@@ -64,7 +66,12 @@ impl Foreign {
         }
         self.clean = None;
         let is_foreign = foreign_slots(topology, shard, leaving);
-        for slot in Slot::all() {
+        // Most versions change few owners, or none.
+        let pieces = is_foreign.chunks(PIECE_SLOTS).zip(self.is_empty.chunks(PIECE_SLOTS)).enumerate();
+        let changed =
+            Vec::from_iter(pieces.filter(|(_, (now, known))| now != known).map(|(at, _)| at * PIECE_SLOTS));
+        for slot in changed.into_iter().flat_map(|first| first..first + PIECE_SLOTS) {
+            let slot = Slot::new(slot as u16).expect("pieces divide the slots");
             let is_empty = &mut self.is_empty[slot.index()];
             *is_empty &= is_foreign[slot.index()];
             // In this order: to count keys takes the slot's lock, which a slow script may hold where a slot is ours.

@@ -275,11 +275,6 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         5 if cx.is_word(3, "NODE") => {
             let node = node_arg(cx, view, 4).map_err(|_| unknown(cx))?;
-            // While this node serves, the control loop looks for keys. A script may hold the slot now.
-            let is_unserved = owner == Some(me) && !cx.host.batch_state.status.has_lease;
-            if is_unserved && node != me && cx.shared().engine.keyspace.has_keys(slot) {
-                return Err(still_has_keys(slot));
-            }
             Request::SlotTo { slot, node, asker: me }
         }
         _ => {

@@ -1,8 +1,9 @@
 //! What CLUSTER EXPLAIN finds by asking the nodes for their state: commands that are refused, the age of the backup, change feeds that lag
 //! or lose entries, settings that differ, and connections that fail.
 
-use crate::commands::observe_state::{self, IS_BEHIND, IS_DOWN, IS_FULL, LACKS_LEASE, LACKS_REPLICAS};
+use crate::commands::observe_state;
 use crate::env::Env;
+use crate::health::{self, CUT_OFF, NODE_LOGIN, REGION_BEHIND};
 use crate::peer::primaries::{ask_others, field};
 use crate::shared::Shared;
 use gossip::explain::{Finding, Severity};
@@ -14,8 +15,6 @@ use std::time::Duration;
 
 /// The code of the finding that says how old the backup is.
 const BACKUP: &str = "backup";
-/// The code for a primary that says itself that it has no lease, or sees the cluster down.
-const CUT_OFF: &str = "cut-off";
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The history from a moment in the far future on is empty. Its state is the present one.
 const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
@@ -23,10 +22,11 @@ const STATE: &[&[u8]] = &[b"OBSERVE", b"HISTORY", b"60", b"99999999999"];
 pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Vec<Finding> {
     let Some(view) = shared.view.load_full() else { return Vec::new() };
     let has_keys = |node: &NodeView| node.serves_slots() || node.role != Role::Primary;
-    let own = own_state(shared).filter(|_| has_keys(view.me()));
+    let has_clients = |node: &NodeView| has_keys(node) || node.router_port != 0;
+    let own = own_state(shared);
     let mut told = Vec::from_iter(own.map(|state| (view.me().clone(), state)));
-    let mut findings = Vec::new();
-    for (node, answer) in ask_others(shared, has_keys, user, STATE, PATIENCE).await {
+    let mut findings = Vec::from_iter(open_slots(&view));
+    for (node, answer) in ask_others(shared, has_clients, user, STATE, PATIENCE).await {
         match answer {
             Ok(all) => told.extend(field(&all, "state").map(|state| (node, state.clone()))),
             Err(error) => findings.extend(untold(view.me(), &node, &error)),
@@ -35,10 +35,13 @@ pub(super) async fn of_nodes<E: Env>(shared: &Arc<Shared<E>>, user: &[u8]) -> Ve
     let (mut states, mut replicas) = (Vec::new(), Vec::new());
     for (node, state) in told {
         findings.extend(broken_link(&view, &node, &state));
+        findings.extend(verdict(&node, &state));
+        if !has_keys(&node) {
+            continue;
+        }
         let of_its_role = if node.serves_slots() { &mut states } else { &mut replicas };
         of_its_role.push((node.client_address(), state));
     }
-    findings.extend(states.iter().filter_map(|(address, state)| refusal(address, state)));
     findings.extend(backup(&states, view.nodes.iter().filter(|node| node.serves_slots()).count()));
     for (address, state) in &states {
         let feeds = field(state, "feeds").and_then(Value::as_list).unwrap_or_default();
@@ -75,20 +78,30 @@ fn untold(me: &NodeView, node: &NodeView, error: &str) -> Option<Finding> {
         return None;
     }
     let cause = error.strip_prefix("CLUSTERDOWN ").unwrap_or(error).trim_end_matches('.');
-    let advice = if cause.contains("WRONGPASS") || cause.contains("NOAUTH") {
+    if let Some(why) = [("LOADING", "data are being loaded"), ("BUSY", "a script runs for too long")]
+        .into_iter()
+        .find_map(|(code, why)| cause.contains(code).then_some(why))
+    {
+        let severity = if node.serves_slots() { Severity::Error } else { Severity::Warning };
+        return Some(finding(severity, "refuses-all", &address, format!("{address} serves no keys: {why}.")));
+    }
+    let is_login_refused = cause.contains("WRONGPASS") || cause.contains("NOAUTH");
+    let advice = if is_login_refused {
         "Nodes log in to each other with masteruser, and masterauth or cluster-secret"
     } else {
         "If this lasts, check that node's load, firewall and announced address, and with TLS set tls-replication yes"
     };
     let text =
         format!("{} cannot query {address} at its client port ({cause}). {advice}.", me.client_address());
-    Some(finding(Severity::Warning, "client-port", &address, text))
+    // The router has the same login.
+    let is_error = is_login_refused && me.router_port != 0 && node.serves_slots();
+    Some(finding(if is_error { Severity::Error } else { Severity::Warning }, "client-port", &address, text))
 }
 
 /// For a node that refuses to tell its state.
 fn unknown(address: &str, is_primary: bool, error: &str) -> Finding {
     let (code, text) = if is_primary {
-        ("full-unknown", format!("It is not known whether {address} is full: {error}."))
+        ("full-unknown", format!("{address} was not checked for refused writes: {error}."))
     } else {
         ("durability-unknown", format!("It is not known which durability {address} has: {error}."))
     };
@@ -114,31 +127,38 @@ fn own_state<E: Env>(shared: &Shared<E>) -> Option<Value> {
     decode(own.as_bytes()).ok().flatten().map(|(state, _)| state)
 }
 
-fn refusal(address: &str, state: &Value) -> Option<Finding> {
-    let (severity, code, text) = match (text(state, "refuses"), text(state, "refuses_because")) {
-        // The findings of the regions say more about a region that is behind.
-        ("", _) | (_, IS_BEHIND) => return None,
-        (_, why @ (IS_DOWN | LACKS_LEASE)) => (
-            Severity::Error,
-            CUT_OFF,
-            format!("{address} says that {why}. If this lasts, run shoal-cli cluster explain {address}."),
-        ),
-        (_, IS_FULL) => (
-            Severity::Error,
-            "full",
-            format!("{address} refuses writes: {IS_FULL}. Raise maxmemory, add shards or delete keys."),
-        ),
-        (_, LACKS_REPLICAS) => (
-            Severity::Error,
-            "refuses-writes",
-            format!(
-                "{address} refuses writes: {LACKS_REPLICAS}. Start or add a replica, or lower min-replicas-to-write or min-in-sync."
-            ),
-        ),
-        ("writes", why) => (Severity::Error, "refuses-writes", format!("{address} refuses writes: {why}.")),
-        (_, why) => (Severity::Error, "refuses-all", format!("{address} serves no keys: {why}.")),
+/// A node's own findings. What a replica refuses, its primary still serves.
+fn verdict(node: &NodeView, state: &Value) -> Vec<Finding> {
+    let own = match (field(state, "findings").and_then(Value::as_list), text(state, "refuses")) {
+        (Some(all), _) => {
+            all.iter().map(|one| ["refuses", "code", "cause", "advice"].map(|name| text(one, name))).collect()
+        }
+        // Nodes of 0.3.0 tell only what they refuse.
+        (None, "") => Vec::new(),
+        (None, "writes") => vec![["writes", "refuses-writes", text(state, "refuses_because"), ""]],
+        (None, _) => vec![["all", "refuses-all", text(state, "refuses_because"), ""]],
     };
-    Some(finding(severity, code, address, text))
+    let (address, mut findings) = (node.client_address(), Vec::new());
+    for [refuses, code, cause, advice] in own.into_iter().filter(|[_, code, ..]| *code != REGION_BEHIND) {
+        // All nodes of a cluster that is down say so.
+        if code == CUT_OFF && !node.serves_slots() {
+            continue;
+        }
+        let is_error = refuses != "none" && node.serves_slots() || code == NODE_LOGIN;
+        let text = format!("{address} {}: {cause}. {advice}", health::predicate(refuses));
+        let severity = if is_error { Severity::Error } else { Severity::Warning };
+        findings.push(finding(severity, code, &address, text.trim_end().into()));
+    }
+    findings
+}
+
+fn open_slots(view: &ClusterView) -> Option<Finding> {
+    let (first, count) = (view.hints.first()?.slot, view.hints.len());
+    let text = format!(
+        "Slots are MIGRATING or IMPORTING: {count}, such as {first}. If no tool is moving them, finish that."
+    );
+    let remedy = format!("shoal-cli cluster fix {}", view.me().client_address());
+    Some(Finding { remedy, ..finding(Severity::Warning, "slots-migrating", "cluster", text) })
 }
 
 /// Earlier releases do not tell theirs.
@@ -247,21 +267,13 @@ mod tests {
 
     #[test]
     fn a_primary_that_is_cut_off_is_named_unless_the_voters_know_more() {
-        for why in [LACKS_LEASE, IS_DOWN] {
-            let mut state = Reply::new(true);
-            state.fields(|f| {
-                f.text("refuses", "all");
-                f.text("refuses_because", why);
-            });
-            let (state, _) = decode(state.as_bytes()).unwrap().unwrap();
-            let codes = |severity, code| {
-                let of_voters = vec![finding(severity, code, "cluster", String::new())];
-                let all = merged(of_voters, Vec::from_iter(refusal("a:1", &state)));
-                Vec::from_iter(all.into_iter().map(|finding| finding.code))
-            };
-            assert_eq!(codes(Severity::Ok, "ok"), ["cut-off"]);
-            assert_eq!(codes(Severity::Warning, "link-down"), ["cut-off", "link-down"]);
-            assert_eq!(codes(Severity::Error, "promise-runs"), ["promise-runs"]);
-        }
+        let codes = |severity, code| {
+            let of_voters = vec![finding(severity, code, "cluster", String::new())];
+            let all = merged(of_voters, vec![finding(Severity::Error, CUT_OFF, "a:1", String::new())]);
+            Vec::from_iter(all.into_iter().map(|finding| finding.code))
+        };
+        assert_eq!(codes(Severity::Ok, "ok"), ["cut-off"]);
+        assert_eq!(codes(Severity::Warning, "link-down"), ["cut-off", "link-down"]);
+        assert_eq!(codes(Severity::Error, "promise-runs"), ["promise-runs"]);
     }
 }

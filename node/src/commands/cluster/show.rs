@@ -28,7 +28,7 @@ pub fn info_text<E: Env>(shared: &Shared<E>, view: &ClusterView) -> String {
     let settings = shared.settings();
     let replicas = if settings.cluster_seeds.is_empty() { 0 } else { settings.cluster_replicas };
     let lines: [(&str, &dyn Display); _] = [
-        ("cluster_state", if view.is_ok { &"ok" } else { &"fail" }),
+        ("cluster_state", if crate::health::is_cluster_ok(shared, view) { &"ok" } else { &"fail" }),
         ("cluster_slots_assigned", &view.slots_assigned()),
         ("cluster_slots_ok", &view.slots_with(Health::Online)),
         ("cluster_slots_pfail", &view.slots_with(Health::Suspected)),

@@ -15,6 +15,7 @@ function trouble(owner) {
   if (owner.health === 'failed') return { kind: 'lost', why: `${owner.address} has failed` };
   if (isClosed) return { kind: 'lost', why: 'no copy is known to have all writes' };
   if (state?.refuses) return { kind: state.refuses, why: state.refuses_because };
+  if (state?.findings?.[0]?.refuses === 'some') return { kind: 'unsure', why: state.findings[0].cause };
   if (owner.health !== 'online' || latest[owner.id]?.error?.startsWith('It ')) return { kind: 'unsure', why: `${owner.address} does not answer` };
   // An older node does not say what it refuses. It is taken to be like this one.
   if (!state && !cluster.is_ok) return { kind: stateOf(cluster.me)?.refuses || 'unsure', why: 'the cluster is down' };
@@ -122,8 +123,7 @@ function warnings(one) {
     error && one.health !== 'failed' && `${name}: ${error}`,
     numbers?.memory_max && numbers.memory > 0.9 * numbers.memory_max
       && `${name} uses ${percent(100 * numbers.memory / numbers.memory_max)} of its memory limit.`,
-    state?.rdb === 'failed' && `${name} could not save its RDB file.`,
-    state?.aof === 'failed' && `${name} could not write its AOF.`,
+    ...(!explained && state?.findings || []).filter(found => found.refuses === 'none').map(found => `${name}: ${found.cause}.`),
     cluster.mode !== 'cluster' && ['failing', 'foreign'].includes(state?.backup) && `${name} writes no backup. ${state.backup_error}.`,
     ...cluster.mode !== 'cluster' ? (state?.feeds || []).flatMap(feedWarnings) : [],
     state?.has_history === false && `${name} has no http-port, so the charts lack it.`,

@@ -8,6 +8,10 @@ spec:
   replicas: {{ include "shoal.pods" . }}
   # No pod is ready alone, so all start together. Updates still take one at a time.
   podManagementPolicy: Parallel
+  {{- if .Values.tls.enabled }}
+  # Clients are redirected to names. A new pod must not become a primary while DNS caches hold its former address, usually for 30 s.
+  minReadySeconds: 35
+  {{- end }}
   updateStrategy:
     type: RollingUpdate
     {{- if semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version }}

@@ -22,10 +22,17 @@ impl World {
         })
     }
 
+    /// Once in a run, and not where the node's vote may be needed for a majority, as after shutdowns (A18).
+    pub(in super::super) fn may_lose_store(&self, x: usize) -> bool {
+        self.nodes.iter().all(|node| node.stores_lost == 0)
+            && (!self.plan.has_data || self.may_lose(x))
+            && self.topologies_in_sight().iter().all(|topo| topo.voters.len() >= 3)
+    }
+
     /// Memory class: a copy lives in its process; fsync class: on its disk.
     fn holds(&self, node: NodeId, generation: Generation) -> bool {
         let Some(node) = self.nodes.iter().find(|n| n.id == node) else { return false };
-        let is_up = self.plan.data_class == DataClass::Fsync || node.core.is_some();
+        let is_up = self.plan.data_class == DataClass::Fsync || node.has_loaded();
         is_up
             && !node.is_copy_lost
             && node.discard_pending.is_none()

@@ -173,6 +173,7 @@ impl<E: Env> Sharer<E> {
             [HOLD, id] => self.hold(&list(id)?, &[from]).await.map(|is_written| vec![word(is_written)]),
             [READ, id, offset] => self.piece(&list(id)?, offset.parse().ok()?).await.map(|piece| vec![piece]),
             [INDEXES] => Ok(Words::new()),
+            [OWN] if !self.has_data.get() => Err("it is loading its data".into()),
             [OWN] => Ok(self.offer_own().await),
             _ => return None,
         })

@@ -52,6 +52,7 @@ pub(in crate::cluster) struct Sharer<E: Env> {
     bus: Rc<Bus<E>>,
     files: Files,
     me: Cell<NodeId>,
+    has_data: Cell<bool>,
     adopted: watch::Sender<Arc<Topology>>,
     /// `None`: nothing is shared.
     decided: RefCell<Option<Version>>,
@@ -106,6 +107,7 @@ impl<E: Env> Sharer<E> {
             saved: RefCell::new(files.version().unwrap_or_default()),
             files,
             me: Cell::new(core.id()),
+            has_data: Cell::new(false),
             adopted: watch::Sender::new(core.topology().clone()),
             decided: RefCell::new(Version::binding(core.topology())),
             in_force: RefCell::default(),
@@ -125,12 +127,17 @@ impl<E: Env> Sharer<E> {
         sharer.assume_all_confirmed();
         spawn_local(sharer.clone().follow());
         spawn_local(sharer.clone().stay_confirmed());
-        spawn_local(sharer.clone().work());
-        sharer.read_indexes();
-        spawn_local(sharer.clone().follow_indexes());
-        spawn_local(sharer.clone().make_lists());
-        spawn_local(super::take_up_pending(shared.clone()));
         sharer
+    }
+
+    /// The node has loaded its data, with their libraries and indexes.
+    pub fn take_up_data(self: &Rc<Self>) {
+        self.has_data.set(true);
+        spawn_local(self.clone().work());
+        self.read_indexes();
+        spawn_local(self.clone().follow_indexes());
+        spawn_local(self.clone().make_lists());
+        spawn_local(super::take_up_pending(self.shared.clone()));
     }
 
     /// Puts in force what a new topology says, or keeps clients away until its lists are fetched.
@@ -177,7 +184,8 @@ impl<E: Env> Sharer<E> {
             let decided = self.decided.borrow().clone();
             let problem = match &decided {
                 Some(version) => self.catch_up(version).await.err(),
-                None => self.stand_by().await.err(),
+                None if self.has_data.get() => self.stand_by().await.err(),
+                None => None,
             };
             if let Some(problem) = problem.as_ref().filter(|_| problem != told) {
                 tracing::warn!("{}", problem.trim_start_matches("ERR "));

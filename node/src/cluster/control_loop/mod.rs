@@ -1,34 +1,38 @@
 //! The loop itself. It waits for the disk when it saves its record, which is rare: leases are not saved.
 
+mod publish;
+mod start;
+
+pub use start::run;
+pub(crate) use start::run_while_loading;
+
 use super::bus::{Bus, Inbound};
 use super::decided::sharing::{self, Sharer};
+use super::kept_copy::KeptCopy;
 use super::lookup::Resolver;
 use super::messages::{receive, send::Sender};
 use super::readiness::Readiness;
-use super::record_files::RecordFiles;
-use super::recovery::{cluster_file, lock, read_record, recovered, stream_file, term_line};
+use super::record_writer::RecordWriter;
+use super::recovery::{stream_file, term_line};
 use super::roles::Roles;
 use super::slot_requests::{SlotRequests, check_keys};
-use super::state::{Answer, ControlInbox, ControlRequest, LinkInfo};
+use super::state::{Answer, ControlInbox, ControlRequest};
 use super::vitals::Watch;
-use super::{history, passwords, state_files};
+use super::{history, passwords};
 use crate::config::{Durability, NodeSettings};
 use crate::env::Env;
-use crate::env::task::spawn_local;
 use crate::shared::{Shared, throttle};
 use crate::worker::shard_channels;
 use crate::{notify, sentinel};
 use gossip::topology::{Address, Topology};
-use gossip::{Config, Core, DataClass, Effect, Event, Outcome, Peer, Position, Record, Refusal, Start};
+use gossip::{Config, Core, DataClass, Effect, Event, Outcome, Peer, Position, Refusal};
 use proto::{ClusterView, Epoch, Mono, NodeId, Offset};
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use storage::Disk;
 use tokio::sync::mpsc;
 
 /// Requests whose answer is awaited. Choice: one per connection is plenty; more are refused.
@@ -44,8 +48,6 @@ const PERIOD_AT_REST: Duration = Duration::from_millis(100);
 /// Time for a primary that has given its role away to have the commands answered that waited meanwhile. Clients of Sentinel that hear of
 /// its successor earlier send these again, and they run twice. Choice: they take some milliseconds.
 const LAST_ANSWERS: Duration = Duration::from_millis(100);
-/// How often it is tried to write a file for which the disk has no room.
-const ROOM_LOOK: Duration = Duration::from_millis(100);
 
 struct Driver<E: Env> {
     shared: Arc<Shared<E>>,
@@ -53,12 +55,10 @@ struct Driver<E: Env> {
     bus: Rc<Bus<E>>,
     sharer: Rc<Sharer<E>>,
     messages: Rc<Sender<E>>,
-    /// Where `file` stands.
-    disk: Arc<dyn Disk>,
-    file: String,
-    files: Arc<Mutex<RecordFiles>>,
-    /// A record that is to be saved soon, and since when.
-    unsaved: Option<(Mono, Box<Record>)>,
+    writer: RecordWriter<E>,
+    kept_copy: KeptCopy,
+    /// H10
+    is_restored: bool,
     /// The version that the log has told of last.
     told: Arc<Topology>,
     silent: history::Silent,
@@ -75,7 +75,7 @@ struct Driver<E: Env> {
     roles: Roles<E>,
     /// The stream's epoch as the file beside the topology's has it.
     saved_epoch: Epoch,
-    status_at: Mono,
+    published: publish::Published,
     /// As the core was told.
     followed: Option<Mono>,
     resolver: Resolver,
@@ -88,81 +88,6 @@ struct Driver<E: Env> {
     settings: Arc<NodeSettings>,
     /// Version of the users whose passwords the core knows.
     users_epoch: u64,
-}
-
-/// Runs the cluster side of a node. `Err`: it could not start.
-pub async fn run<E: Env>(shared: Arc<Shared<E>>, inbox: ControlInbox) -> Result<(), String> {
-    let settings = shared.settings.load_full();
-    let (disk, file) = cluster_file(&shared.env, &settings.cluster_config_file);
-    let lock_name = format!("{file}.lock");
-    let lock_disk = disk.clone();
-    let lock = shared.env.blocking(move || lock_disk.lock(&lock_name)).await;
-    let lock = lock.map_err(|e| match e.kind() {
-        io::ErrorKind::WouldBlock => format!(
-            "Sorry, the cluster configuration file {file} is already used by a different node. Please make sure that different nodes use different cluster configuration files."
-        ),
-        _ => format!("Can't lock the cluster configuration file {}: {e}", settings.cluster_config_file),
-    })?;
-    let files = Arc::new(Mutex::new(RecordFiles::new(&file)));
-    let record = read_record(&shared, &disk, &file, &files).await?;
-    settings.check_durability()?;
-    if settings.cluster_secret.is_empty() {
-        tracing::debug!("cluster-secret is empty: packets of the bus are not authenticated");
-    }
-    let (bus, inbound) = Bus::new(shared.clone(), silence(&settings));
-    for listener in super::roles::listen(&shared, settings.cluster_port).await? {
-        spawn_local(bus.clone().accept(listener));
-    }
-    let mut effects = Vec::new();
-    let own_shard = record.as_ref().and_then(|r| r.topology.shard_of(r.node)).map(|s| s.id.to_string());
-    let recovered = recovered(&shared, &disk, &file, own_shard.as_deref()).await?;
-    let start = Start { record, recovered, seed: shared.env.rand() };
-    let users_epoch = shared.users.epoch();
-    let config = passwords::complete(&shared, core_config(&settings));
-    let core = Core::new(config, start, shared.env.now(), &mut effects);
-    tracing::info!("Node {} of cluster {:?}", core.id(), core.cluster());
-    shared.feed.turn_backlog_on();
-    shared.observe.samples.count_by_slot();
-    let stream_epoch = recovered.map_or(Epoch(0), |(epoch, _)| epoch);
-    if stream_epoch > Epoch(0) {
-        shared.replication.state().snapshot_term = Some(term_line(&core, stream_epoch, Offset(0)));
-    }
-    let mut roles = Roles::new(shared.clone(), core.id(), stream_epoch);
-    roles.has_recovered_copy = recovered.is_some_and(|(_, offset)| offset.0 > 0);
-    let mut driver = Driver {
-        sharer: Sharer::start(&shared, &bus, &core),
-        messages: Sender::start(&shared, &bus, &core),
-        shared,
-        files,
-        unsaved: None,
-        told: core.topology().clone(),
-        silent: history::Silent::default(),
-        vitals: Watch::default(),
-        slots_told: notify::Slots::default(),
-        sentinel_told: None,
-        serves_since: None,
-        core,
-        bus,
-        disk,
-        file,
-        pending: BTreeMap::new(),
-        slot_requests: SlotRequests::default(),
-        next_token: 1,
-        saved_epoch: roles.stream_epoch(),
-        roles,
-        status_at: Mono(0),
-        followed: None,
-        resolver: Resolver::default(),
-        readiness: Readiness::default(),
-        strangers: BTreeMap::new(),
-        speaks: BTreeMap::new(),
-        settings,
-        users_epoch,
-    };
-    driver.carry_out(effects).await?;
-    let result = driver.run(inbox, inbound).await;
-    drop(lock);
-    result
 }
 
 /// Longest time that a link of the bus may swallow frames.
@@ -277,7 +202,7 @@ impl<E: Env> Driver<E> {
             shared.control.is_vote_leaving.store(self.core.is_vote_leaving(now), Ordering::Relaxed);
             self.carry_out(effects).await?;
             self.save_stream_epoch().await?;
-            self.save_late().await?;
+            self.writer.poll().await?;
             self.keep_in_sync().await?;
             self.publish_lease();
             self.tell_clients();
@@ -298,13 +223,14 @@ impl<E: Env> Driver<E> {
             self.on_request(ControlRequest::Command { command, answer }, &mut effects);
         }
         wants.events.into_iter().for_each(|event| self.step(event, &mut effects));
-        if wants.is_discarding {
+        let is_discarding = wants.is_discarding && self.kept_copy.may_discard(&self.shared, &self.core);
+        if is_discarding {
             self.step(Event::GenerationEnded, &mut effects);
         }
         if !effects.is_empty() {
             self.carry_out(effects).await?;
         }
-        if wants.is_discarding {
+        if is_discarding {
             // D10: the new generation is durable; under its name nothing was acknowledged.
             let generation = self.core.generation();
             tracing::info!(generation = generation.0, "this node's copy is discarded, and gets a full sync");
@@ -397,13 +323,14 @@ impl<E: Env> Driver<E> {
         self.core.set_data_policy(gossip::DataPolicy {
             is_cache: settings.saves_nothing(),
             min_in_sync: settings.min_in_sync,
+            is_restored: self.is_restored,
             allows_partial_coverage: !settings.engine.cluster_require_full_coverage,
         });
         if !Arc::ptr_eq(&settings, &self.settings) || users_epoch != self.users_epoch {
             self.bus.set_silence(silence(&settings));
             let config = passwords::complete(&self.shared, core_config(&settings));
             self.step(Event::Configured(Box::new(config)), effects);
-            if settings.is_replication_tls != self.settings.is_replication_tls {
+            if settings.is_replication_tls != self.settings.is_replication_tls && !self.core.is_loading() {
                 // The primary has another port for that.
                 self.roles.follow(&self.core, self.core.topology());
             }
@@ -451,17 +378,17 @@ impl<E: Env> Driver<E> {
                         let Some(Effect::Persist(next)) = queue.pop_front() else { unreachable!() };
                         record = next;
                     }
-                    self.unsaved = None;
-                    self.persist(&record).await?;
+                    self.writer.save(&record).await?;
                 }
-                Effect::PersistSoon(record) => {
-                    let now = self.shared.env.now().mono;
-                    let since = self.unsaved.take().map_or(now, |(since, _)| since);
-                    self.unsaved = Some((since, record));
-                }
+                Effect::PersistSoon(record) => self.writer.save_soon(record),
                 // The others' disks work while ours does.
                 Effect::Send { to, packet } if to == Peer::Node(self.core.id()) => own.push_back(packet),
                 Effect::Send { to, packet } => self.send(to, &packet),
+                // A19: the data and the clients get the newest version when the data are loaded.
+                Effect::Adopted(topology) if self.core.is_loading() => {
+                    self.sharer.take_up(self.core.id(), &topology)
+                }
+                Effect::Publish if self.core.is_loading() => {}
                 Effect::Adopted(topology) => {
                     self.shared.changes.take_version(&topology);
                     self.note_removed(&topology);
@@ -508,33 +435,10 @@ impl<E: Env> Driver<E> {
         }
     }
 
-    /// Writes what nothing has rested on yet, once it has waited long enough for something else to be written.
-    async fn save_late(&mut self) -> Result<(), String> {
-        let (now, is_ending) =
-            (self.shared.env.now().mono, self.shared.state.is_shutting_down.load(Ordering::Relaxed));
-        if let Some((_, record)) = self.unsaved.take_if(|(since, _)| is_ending || now.since(*since) >= PERIOD)
-        {
-            self.persist(&record).await?;
-        }
-        if lock(&self.files).is_late(now, is_ending) {
-            let files = self.files.clone();
-            self.written(&self.file, move |disk| lock(&files).catch_up(disk)).await?;
-        }
-        let is_late = lock(&self.files).is_late(now, true);
-        self.shared.control.is_file_late.store(is_late, Ordering::Relaxed);
-        Ok(())
-    }
-
     fn answer(&mut self, token: u64, result: Result<Outcome, Refusal>) {
         if let Some(answer) = self.pending.remove(&token) {
             answer(result);
         }
-    }
-
-    async fn persist(&self, record: &Record) -> Result<(), String> {
-        let (files, record, now) = (self.files.clone(), record.encode(), self.shared.env.now().mono);
-        self.shared.control.is_file_late.store(true, Ordering::Relaxed);
-        self.written(&self.file, move |disk| lock(&files).write(disk, now, record.clone())).await
     }
 
     /// What is written under a term is compared by its epoch after a restart: the epoch is durable before the term
@@ -547,34 +451,7 @@ impl<E: Env> Driver<E> {
         self.saved_epoch = epoch;
         self.shared.replication.state().snapshot_term = Some(term_line(&self.core, epoch, Offset(0)));
         let text = term_line(&self.core, epoch, self.shared.feed.end()) + "\n";
-        let (reserve, file) = (format!("{}.reserve", self.file), stream_file(&self.file));
-        let path = file.clone();
-        self.written(&file, move |disk| state_files::write(disk, &reserve, &path, text.as_bytes())).await
-    }
-
-    /// Nothing that rests on a file is said before the file is durable. While there is no room for it, this waits.
-    async fn written(
-        &self,
-        file: &str,
-        write: impl Fn(&dyn Disk) -> io::Result<()> + Send + Sync + 'static,
-    ) -> Result<(), String> {
-        let (write, mut is_told) = (Arc::new(write), false);
-        loop {
-            let (disk, write) = (self.disk.clone(), write.clone());
-            match self.shared.env.blocking(move || write(&*disk)).await {
-                Ok(()) => return Ok(()),
-                Err(e) if state_files::is_full(&e) => {
-                    if !std::mem::replace(&mut is_told, true) {
-                        tracing::error!(
-                            "Can't write {file}: {e}. This node takes part in the cluster again when the disk has room"
-                        );
-                    }
-                    tokio::time::sleep(ROOM_LOOK).await;
-                }
-                // What was promised on the strength of this file would not hold after a restart: stop.
-                Err(e) => return Err(format!("Can't write the cluster configuration file {file}: {e}")),
-            }
-        }
+        self.writer.save_beside(stream_file(&self.writer.file), text).await
     }
 
     fn send(&self, to: Peer, packet: &gossip::Packet) {
@@ -716,102 +593,5 @@ impl<E: Env> Driver<E> {
         });
         self.serves_since = since.get().filter(|_| !is_told);
         self.sentinel_told = view.filter(|_| is_told);
-    }
-
-    /// Lets clients go on that wait for the shard's primary, once there is one.
-    fn end_role_change(&self) {
-        let (state, now) = (&self.shared.state, self.shared.env.now().mono);
-        if state.is_changing_role(now)
-            && self.roles.is_settled(&self.core, now)
-            && !self.slots_told.is_waiting()
-        {
-            // First the view: whoever waited is served by it.
-            self.show(gossip::view::build(&self.core, now));
-            state.role_changes_until.store(0, Ordering::Release);
-        }
-    }
-
-    fn publish_view(&self) {
-        let now = self.shared.env.now().mono;
-        let mut view = gossip::view::build(&self.core, now);
-        if let Some(before) = self.shared.view.load().as_ref() {
-            // Between two leases nothing has failed.
-            view.is_ok |= before.is_ok && self.shared.state.is_changing_role(now);
-        }
-        self.show(view);
-    }
-
-    fn show(&self, view: ClusterView) {
-        let unready = self.readiness.obstacle(&self.shared, &self.core);
-        self.shared.control.status().unready = unready;
-        let mut releases = self.bus.releases.borrow_mut().of_members(&self.core);
-        releases.insert(self.core.id(), self.shared.release.clone());
-        let view = Arc::new(view.with_releases(releases));
-        self.messages.follow(&self.core, &view);
-        let before = self.shared.view.swap(Some(view.clone()));
-        if before.as_ref().is_some_and(|before| before.is_ok) != view.is_ok {
-            self.tell(format!("Cluster state changed: {}", if view.is_ok { "ok" } else { "fail" }));
-        }
-        if before.as_ref().is_some_and(|before| before.hints != view.hints) {
-            self.shared.state.hints_changed.fetch_add(1, Ordering::Release);
-        }
-        let has_all_slots = |view: &ClusterView| view.has_all_slots(view.my_primary());
-        if before.as_deref().is_some_and(has_all_slots) && !has_all_slots(&view) {
-            crate::route::everywhere::drop_routed_replicas(&self.shared);
-        }
-        if before.is_none() {
-            // Until now it was not known which slots are ours: clients were told that we load.
-            self.shared.state.is_loading.store(false, Ordering::Release);
-            self.shared.adopted.notify_one();
-        }
-        self.roles.publish_slots(&self.core);
-    }
-
-    /// Until when this node may serve. Stored before anything else is said, so that a release fences at once.
-    fn publish_lease(&self) {
-        let until = self.core.lease_until().map_or(0, |m| m.0);
-        self.shared.state.lease_until.store(until, Ordering::Release);
-    }
-
-    fn publish_status(&mut self) {
-        let now = self.shared.env.now();
-        if now.mono < self.status_at {
-            return;
-        }
-        self.status_at = now.mono + self.shared.env.until_next(PERIOD_AT_REST);
-        // Health and cluster state follow from time as well.
-        self.publish_view();
-        let topo = self.core.topology().clone();
-        let failed_for = |node| self.core.membership().failed_since(node).map(|at| now.mono.since(at));
-        let patience = Duration::from_millis(self.settings.node_timeout_ms);
-        self.silent.look(&topo, patience, failed_for).into_iter().for_each(|line| self.tell(line));
-        let addresses = self.bus.addresses();
-        self.shared.control.link_count.store(addresses.len(), Ordering::Relaxed);
-        let membership = self.core.membership();
-        let reports: Vec<(NodeId, usize)> =
-            topo.members.iter().map(|m| (m.id, membership.failure_reports(m.id))).collect();
-        let unserved: Vec<String> =
-            self.core.waits(now.mono).iter().map(|w| gossip::explain::unserved(&topo, w)).collect();
-        let mut status = self.shared.control.status();
-        if status.unserved != unserved {
-            unserved.iter().for_each(|sentence| self.tell(sentence.clone()));
-            status.unserved = unserved;
-        }
-        status.sent = self.bus.sent.get();
-        status.received = self.bus.received.get();
-        status.my_epoch = topo.shard_of(self.core.id()).map_or(0, |s| s.config_epoch.0);
-        status.leader = self.core.leader();
-        status.failure_reports = reports;
-        status.moves.clone_from(&topo.moves);
-        status.links = addresses
-            .into_iter()
-            .map(|(ip, bus_port)| LinkInfo {
-                is_outgoing: true,
-                ip,
-                bus_port,
-                created_ms: self.shared.started.wall.0,
-                queued_bytes: 0,
-            })
-            .collect();
     }
 }
