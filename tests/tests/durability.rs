@@ -398,4 +398,5 @@ fn a_primary_that_is_cut_off_from_all_lets_no_client_wait_for_ever() {
         Ok(reply) => assert!(reply.is_error()),
         Err(error) => assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock),
     }
+    tests::eventually("new clients are told", || trio.nodes[0].run("GET held").starts_with("CLUSTERDOWN"));
 }

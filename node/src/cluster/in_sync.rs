@@ -75,8 +75,6 @@ pub struct InSync<E: Env> {
     added_at: Option<Epoch>,
     /// When this primary last asked to end the set (D25).
     left_set_at: Mono,
-    /// The end of the last lease whose waiting clients were disconnected.
-    lease_given_up: Mono,
     /// Everything may leave: this node is the whole set.
     is_open: bool,
     /// The responsive copies when they were last compared with `min-in-sync`; 0 outside a term.
@@ -104,7 +102,6 @@ impl<E: Env> InSync<E> {
             fed_at: Mono(0),
             added_at: None,
             left_set_at: Mono(0),
-            lease_given_up: Mono(0),
             is_open: false,
             copies: 0,
             silent_copies: 0,
@@ -347,11 +344,13 @@ impl<E: Env> InSync<E> {
     }
 
     /// A primary that is cut off can drop no replica. Clients that wait for one are disconnected, so that they look for its successor.
-    fn give_up_without_lease(&mut self, core: &Core, primary: &Primary, now: Now) {
-        let Some(until) = core.lease_until().filter(|until| *until > self.lease_given_up) else { return };
+    fn give_up_without_lease(&self, core: &Core, primary: &Primary, now: Now) {
+        let Some(until) = core.lease_until().filter(|until| *until > Mono(0)) else { return };
         let is_replaceable = now.mono >= until + core.times().wait.saturating_sub(core.times().lease);
-        if is_replaceable && primary.acknowledged() < self.shared.feed.end() {
-            self.lease_given_up = until;
+        if is_replaceable
+            && primary.acknowledged() < self.shared.feed.end()
+            && self.shared.state.is_release_awaited.swap(false, Ordering::SeqCst)
+        {
             self.shared.void_held_replies();
         }
     }

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a proof of a secret gives no more than the rights of the receiver's own `masteruser`. One without a secret gives none.
 
-use super::target::{Target, node_user};
+use super::target::{PREFIX, PREFIX_WITHOUT_LOGIN, Target, node_user, without_prefix};
 use crate::config::bytes::to_bytes;
 use crate::env::Env;
 use crate::shared::Shared;
@@ -16,9 +16,6 @@ use proto::{FeatureLevel, NodeId};
 use sha2::Sha256;
 use std::sync::Arc;
 
-const PREFIX: &[u8] = b"\0shoal-node 1\0";
-/// Instead of [`PREFIX`] if the node has neither a secret nor a login. The connection keeps its user, such as that of a certificate.
-const PREFIX_WITHOUT_LOGIN: &[u8] = b"\0shoal-node 0\0";
 const PROOF_BYTES: usize = 32;
 /// Routers try again after this code: the member may get its address back.
 pub(crate) const NOT_MEANT: Error =
@@ -51,15 +48,6 @@ impl Target {
         let user = has_user.then(|| to_bytes(node_user(&settings)));
         Target { login: user.into_iter().chain([password]).collect(), ..self }
     }
-}
-
-/// Whether these words of AUTH name the node that is meant.
-pub(super) fn has_proof(login: &[Vec<u8>]) -> bool {
-    login.last().is_some_and(|password| without_prefix(password).is_some())
-}
-
-fn without_prefix(password: &[u8]) -> Option<&[u8]> {
-    password.strip_prefix(PREFIX).or_else(|| password.strip_prefix(PREFIX_WITHOUT_LOGIN))
 }
 
 /// What AUTH comes to, for clients and nodes alike.

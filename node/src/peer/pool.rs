@@ -207,7 +207,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
 
     async fn carry_out(&mut self, request: &Request, login: &[Vec<u8>]) -> Answer {
         let was_new = std::mem::replace(&mut self.is_new, false);
-        if was_new && super::node_login::has_proof(login) {
+        if was_new && super::target::has_proof(login) {
             // H9: another server at this address would refuse the login, and still run the commands behind it.
             self.connection.set_timeout(request.timeout);
             if let Err(end) = self.connection.log_in(login).await {

@@ -5,6 +5,11 @@ use crate::config::bytes::to_bytes;
 use proto::ClusterView;
 use proto::view::NodeView;
 
+/// How the password begins with which a node logs in at a member (H9).
+pub(super) const PREFIX: &[u8] = b"\0shoal-node 1\0";
+/// Instead of [`PREFIX`] if the node has neither a secret nor a login. The connection keeps its user, such as that of a certificate.
+pub(super) const PREFIX_WITHOUT_LOGIN: &[u8] = b"\0shoal-node 0\0";
+
 /// Address, TLS and login of a server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
@@ -60,6 +65,15 @@ impl Target {
 /// A server whose default user has no password accepts a login only if it names that user.
 pub(super) fn node_user(settings: &NodeSettings) -> &str {
     if settings.masteruser.is_empty() { "default" } else { &settings.masteruser }
+}
+
+/// Whether these words of AUTH name the node that is meant.
+pub(super) fn has_proof(login: &[Vec<u8>]) -> bool {
+    login.last().is_some_and(|password| without_prefix(password).is_some())
+}
+
+pub(super) fn without_prefix(password: &[u8]) -> Option<&[u8]> {
+    password.strip_prefix(PREFIX).or_else(|| password.strip_prefix(PREFIX_WITHOUT_LOGIN))
 }
 
 /// An address at which this node listens.

@@ -273,8 +273,9 @@ impl<E: Env> Worker<E> {
             let ran = &batch.items[group.items.start..][..result.ran];
             result.is_data = ran.iter().any(|item| self.may_show_data(batch, item, is_hop));
         } else if !is_touched
-            && batch_state.status.is_short_of_copies
-            && has_only_refused_writes(core.out.as_bytes())
+            && (batch_state.status.is_short_of_copies
+                || !batch_state.status.has_lease && batch_state.view.is_some())
+            && has_only_refusals(&core.out.since(0))
         {
             result.is_data = false;
         } else if !result.is_plain && !is_touched && result.is_data {
@@ -802,8 +803,11 @@ impl<E: Env> Worker<E> {
     }
 }
 
-/// D26: such replies show nothing, so they need not wait for the replica that is missed.
+/// Such replies show no data, so they need not wait for a replica that is silent (D14, D26).
 #[cold]
-fn has_only_refused_writes(replies: &[u8]) -> bool {
-    replies.split_inclusive(|byte| *byte == b'\n').all(|line| line.starts_with(b"-NOREPLICAS "))
+fn has_only_refusals(replies: &[u8]) -> bool {
+    let is_refusal = |line: &[u8]| {
+        [&b"-NOREPLICAS "[..], b"-CLUSTERDOWN ", b"-MOVED "].iter().any(|code| line.starts_with(code))
+    };
+    !replies.is_empty() && replies.split_inclusive(|byte| *byte == b'\n').all(is_refusal)
 }
