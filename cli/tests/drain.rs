@@ -47,7 +47,8 @@ impl Node {
     /// The commands that it got, without those that only look at it.
     fn asked(&self) -> Vec<String> {
         let asked = self.asked.lock().expect("no thread has panicked");
-        asked.iter().filter(|line| line.starts_with("CLUSTER") && !line.ends_with("NODES")).cloned().collect()
+        let is_look = |line: &str| ["CLUSTER NODES", "CLUSTER MYID"].contains(&line);
+        asked.iter().filter(|line| line.starts_with("CLUSTER") && !is_look(line)).cloned().collect()
     }
 
     fn cluster(&self, words: &[&str]) -> Command {
@@ -77,6 +78,7 @@ fn serve(mut stream: TcpStream, port: u16, seen: &Mutex<Vec<String>>, explained:
                     let text = format!("07c3 127.0.0.1:{port}@1 myself,master - 0 0 1 connected 0-16383\n");
                     reply.bulk(text.as_bytes());
                 }
+                "CLUSTER MYID" => reply.bulk(b"07c3"),
                 "CLUSTER EXPLAIN" => {
                     let seen = seen.lock().expect("no thread has panicked");
                     let times = seen.iter().filter(|l| *l == "CLUSTER EXPLAIN").count();
@@ -182,9 +184,10 @@ fn errors_that_are_explained_give_1() {
 
 #[test]
 fn a_primary_that_does_not_tell_what_it_refuses_is_named() {
-    let node = Node::start(&[&[WELL]]);
-    for words in [&["check"][..], &["watch", "--once"]] {
-        let (_, text) = node.run(words);
-        assert!(text.contains("was not checked for refused writes: ERR no answer."), "{text}");
-    }
+    const UNKNOWN: Finding = ["notice", "full-unknown", "10.0.0.2:6379", "10.0.0.2:6379 was not checked", ""];
+    let node = Node::start(&[&[WELL, UNKNOWN]]);
+    let (_, text) = node.run(&["check"]);
+    assert!(text.contains(UNKNOWN[3]), "{text}");
+    let (_, text) = node.run(&["watch", "--once"]);
+    assert!(text.contains("was not checked for refused writes: ERR no answer."), "{text}");
 }

@@ -90,10 +90,6 @@ pub struct DataPolicy {
     pub is_cache: bool,
     /// `min-in-sync`
     pub min_in_sync: usize,
-    /// `cluster-require-full-coverage no`
-    pub allows_partial_coverage: bool,
-    /// This process has started from restored files (H10).
-    pub is_restored: bool,
 }
 
 /// A rule taken out, named by its number. Test only: the simulator asserts that it notices each.

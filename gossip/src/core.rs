@@ -27,6 +27,10 @@ use std::sync::Arc;
 pub struct Core {
     pub(crate) config: Config,
     pub(crate) data_policy: DataPolicy,
+    /// `cluster-require-full-coverage no`
+    pub(crate) allows_partial_coverage: bool,
+    /// This process has started from restored files (H10).
+    pub(crate) is_restored: bool,
     pub(crate) times: Times,
     pub(crate) rng: Rng,
     pub(crate) marks: Marks,
@@ -141,6 +145,8 @@ impl Core {
             ill_replicas: BTreeMap::new(),
             marks: Marks::default(),
             data_policy: DataPolicy::default(),
+            allows_partial_coverage: false,
+            is_restored: false,
             record,
             config,
             times,
@@ -153,6 +159,11 @@ impl Core {
     #[doc(hidden)]
     pub fn set_data_policy(&mut self, policy: DataPolicy) {
         self.data_policy = policy;
+    }
+
+    #[doc(hidden)]
+    pub fn allow_partial_coverage(&mut self, is_allowed: bool) {
+        self.allows_partial_coverage = is_allowed;
     }
 
     fn begin(&mut self, is_restart: bool, now: Now, out: &mut Vec<Effect>) {
@@ -469,7 +480,7 @@ impl Core {
     /// D19: whether our copy followed its primary lately enough to take its place.
     pub fn is_fresh(&self, now: Mono) -> bool {
         let Some(validity) = self.config.validity else {
-            return self.followed.is_some() || !self.data_policy.is_restored;
+            return self.followed.is_some() || !self.is_restored;
         };
         self.followed.is_some_and(|at| now <= at + validity) || self.mutated(Mutation::D19)
     }

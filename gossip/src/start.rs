@@ -23,6 +23,12 @@ impl Core {
         self.is_loading
     }
 
+    /// This process has started with [`Record::mark_restored`].
+    #[doc(hidden)]
+    pub fn note_restored(&mut self) {
+        self.is_restored = true;
+    }
+
     /// `recovered`: see [`Start::recovered`].
     #[doc(hidden)]
     pub fn finish_loading(&mut self, recovered: Option<(Epoch, Offset)>, now: Now, out: &mut Vec<Effect>) {

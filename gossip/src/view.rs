@@ -75,7 +75,7 @@ pub fn is_ok(core: &Core, now: Mono) -> bool {
     }
     let is_covered = match topo.setting("cluster-require-full-coverage") {
         Some("no") => true,
-        None if core.data_policy.allows_partial_coverage => topo.slots_assigned() > 0,
+        None if core.allows_partial_coverage => topo.slots_assigned() > 0,
         _ => {
             topo.slots_assigned() == Slot::COUNT
                 && !core.waits(now).iter().any(|wait| topo.has_slots(wait.shard))

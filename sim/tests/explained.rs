@@ -16,7 +16,7 @@ fn codes_of(fault: Fault) -> &'static [&'static str] {
         Fault::CutPrimary { .. } | Fault::Retime { .. } => &["node-down", "no-majority"],
         Fault::Maintain { .. } | Fault::Enlist { .. } => &["node-down", "no-copy", "promise-runs"],
         Fault::Firewall { .. } => &["link-down"],
-        Fault::FullDisk { .. } => &["ill", "node-down"],
+        Fault::FullDisk { .. } => &["files", "ill", "node-down"],
         Fault::PowerFailure { .. } | Fault::RestartAll { .. } => &[],
         Fault::MoveSlots { .. } | Fault::HandOver { .. } | Fault::Operate(_) => &[],
     }
@@ -84,9 +84,9 @@ fn faults_of_the_network_are_named() {
 
 #[test]
 fn a_full_disk_is_named() {
-    // The clients have to fill the room that the node makes.
+    // The clients have to fill the room that the node makes: 150 KB, at about 3 KB a second each.
     assert_named(
-        &Plan { clients: 3, ..plan(&[Fault::FullDisk { node: 0, for_ms: 2 * LASTS_MS }]) },
+        &Plan { clients: 9, ..plan(&[Fault::FullDisk { node: 0, for_ms: 2 * LASTS_MS }]) },
         codes_of,
     );
 }

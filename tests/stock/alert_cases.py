@@ -248,7 +248,10 @@ LIMIT_CASES = [
     Case("ShoalCommandsRefused", [always('redis_errors_total{err="MOVED"}', lambda minute: minute)], None),
     Case(
         "ShoalNodeRefuses",
-        [Series('shoal_refused_commands{commands="none"}', 1, None), Series('shoal_refused_commands{commands="writes"}', None, 1)],
+        [
+            Series('shoal_refused_commands{commands="none"}', 1, None),
+            Series('shoal_refused_commands{commands="writes"}', None, 1),
+        ],
         "NODE of NAME refuses commands on keys: writes",
         labels={"commands": "writes"},
     ),

@@ -307,6 +307,8 @@ fn durability_changes_in_both_directions_while_a_client_writes() {
     });
     assert!(trio.nodes[2].run("CLUSTER CONFIG UNSET appendonly").contains("needs appendonly"));
     client.ok("INCR n");
+    // A replica whose disk is slow leaves the set for a while.
+    trio.wait_whole();
     trio.kill(0);
     trio.kill(1);
     trio.restart(1);

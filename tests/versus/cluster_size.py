@@ -81,7 +81,7 @@ class Fleet:
 
     def form_from_seeds(self, count: int) -> None:
         bus_port = free_port()
-        options: list[str | int] = ["--cluster-seeds", f"127.0.0.1:1@{bus_port}", "--cluster-shards", count // 2, "--cluster-replicas", 1]
+        options = f"--cluster-seeds 127.0.0.1:1@{bus_port} --cluster-shards {count // 2} --cluster-replicas 1".split()
         self.add(1, *options, "--cluster-port", bus_port)
         self.add(count - 1, *options)
         self.wait_until_served()
@@ -95,7 +95,8 @@ class Fleet:
 
     def fill(self) -> None:
         lines = "".join(f"SET key:{number} value\n" for number in range(KEYS))
-        subprocess.run(["redis-cli", "-c", "-p", str(self.nodes[0].port)], input=lines, capture_output=True, text=True, check=True)
+        command = ["redis-cli", "-c", "-p", str(self.nodes[0].port)]
+        subprocess.run(command, input=lines, capture_output=True, text=True, check=True)
 
     def keys(self) -> int:
         return sum(int(str(node.call("DBSIZE"))) for node in self.nodes if node.is_running() and is_primary(node))

@@ -56,17 +56,16 @@ pub fn run(address: &Address, about: &About, login: &Login, out: &Output) -> Res
 
 /// All findings of the node at `address`. Primaries that it could not query are asked directly.
 pub fn verdict(address: &Address, nodes: &Nodes, login: &Login) -> Result<Vec<Finding>> {
-    let mut findings = ask(&mut connect(address, login)?, &[])?;
+    let findings = ask(&mut connect(address, login)?, &[])?;
     let is_about = |finding: &Finding, node: &Node| finding.subject == node.address.to_string();
     let is_unknown = |node: &&Node| findings.iter().any(|f| f.is_unknown() && is_about(f, node));
     let unknown = Vec::from_iter(nodes.primaries().filter(|node| !node.slots.is_empty()).filter(is_unknown));
     let answers = each(&unknown, |node| ask(&mut connect_member(node, login, PATIENCE)?, &[]));
+    let mut errors = Vec::new();
     for (node, answer) in unknown.into_iter().zip(answers) {
         match answer {
-            Ok(own) => {
-                findings.extend(own.into_iter().filter(|f| f.severity == "error" && is_about(f, node)))
-            }
-            Err(error) => findings.push(Finding {
+            Ok(own) => errors.extend(own.into_iter().filter(|f| f.severity == "error" && is_about(f, node))),
+            Err(error) => errors.push(Finding {
                 severity: "error".into(),
                 code: "client-port".into(),
                 subject: node.address.to_string(),
@@ -80,8 +79,7 @@ pub fn verdict(address: &Address, nodes: &Nodes, login: &Login) -> Result<Vec<Fi
             }),
         }
     }
-    findings.sort_by_key(|finding| finding.severity != "error");
-    Ok(findings)
+    Ok([errors, findings].concat())
 }
 
 /// The arguments of CLUSTER EXPLAIN. Nodes may be named by the beginning of their id, or by their address.

@@ -215,7 +215,7 @@ impl Core {
         let ver = next.ver;
         let taken = next.shard_mut(shard).expect("the caller's own");
         // D20 chooses the copy if this one has been restored and the whole shard runs: only the votes are missing then.
-        let lacks_only_votes = self.data_policy.is_restored
+        let lacks_only_votes = self.is_restored
             && self.followed.is_none()
             && taken.members.iter().all(|m| self.membership.is_online(*m));
         if taken.primary != me && !lacks_only_votes {

@@ -207,6 +207,9 @@ mod tests {
                 Some(name) if name.ends_with("_state") => {
                     assert!(page.contains(&format!("\n{name}{{state=\"{value}\"}} 1\n")), "{field}\n{page}");
                 }
+                Some(name) if field == "refused_commands" => {
+                    assert!(page.contains(&format!("\n{name}{{commands=\"{value}\"}} 1\n")), "{page}");
+                }
                 Some(name) => {
                     let value = match value {
                         "ok" => "1",

@@ -221,3 +221,18 @@ fn v2_a_log_that_has_grown_is_rewritten() {
         assert_eq!(node.shared.persist.status().rewrites, before + 1, "nothing would be gained");
     });
 }
+
+#[test]
+fn a_change_to_appendfsync_always_syncs_what_was_written_before() {
+    run(async {
+        let mut node = Life::begin(&MemDisk::new(), "no").await;
+        let end = node.write(0);
+        let shared = &node.shared;
+        shared.persist.tail.ring();
+        wait_for("the write", || shared.state.log_taken.load(Ordering::SeqCst) == end).await;
+        let mut config = shared.config().clone();
+        config.set("appendfsync", &["always".into()], false).unwrap();
+        shared.replace_config(config);
+        wait_for("the sync", || shared.state.log_synced.load(Ordering::SeqCst) == end).await;
+    });
+}

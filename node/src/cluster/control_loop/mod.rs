@@ -57,8 +57,6 @@ struct Driver<E: Env> {
     messages: Rc<Sender<E>>,
     writer: RecordWriter<E>,
     kept_copy: KeptCopy,
-    /// H10
-    is_restored: bool,
     /// The version that the log has told of last.
     told: Arc<Topology>,
     silent: history::Silent,
@@ -323,9 +321,8 @@ impl<E: Env> Driver<E> {
         self.core.set_data_policy(gossip::DataPolicy {
             is_cache: settings.saves_nothing(),
             min_in_sync: settings.min_in_sync,
-            is_restored: self.is_restored,
-            allows_partial_coverage: !settings.engine.cluster_require_full_coverage,
         });
+        self.core.allow_partial_coverage(!settings.engine.cluster_require_full_coverage);
         if !Arc::ptr_eq(&settings, &self.settings) || users_epoch != self.users_epoch {
             self.bus.set_silence(silence(&settings));
             let config = passwords::complete(&self.shared, core_config(&settings));

@@ -74,7 +74,10 @@ pub(crate) async fn run_while_loading<E: Env>(
     let core =
         open(passwords::complete(&shared, core_config(&settings)), start, shared.env.now(), &mut effects);
     tracing::info!("Node {} of cluster {:?}", core.id(), core.cluster());
-    let mut driver = Driver { settings, users_epoch, is_restored, ..Driver::new(&shared, core, bus, writer) };
+    let mut driver = Driver { settings, users_epoch, ..Driver::new(&shared, core, bus, writer) };
+    if is_restored {
+        driver.core.note_restored();
+    }
     driver.look_at_settings(&mut effects);
     if is_loading {
         driver.carry_out(std::mem::take(&mut effects)).await?;
@@ -127,7 +130,6 @@ impl<E: Env> Driver<E> {
             core,
             bus,
             writer,
-            is_restored: false,
             sentinel_told: None,
             serves_since: None,
             next_token: 1,
