@@ -64,7 +64,7 @@ class Fleet:
         return nodes
 
     def tool(self, *words: str) -> None:
-        command = [f"{BINARIES}/shoal-cli", "cluster", *words, "--yes"]
+        command = [f"{BINARIES}/shoal-cli", "cluster", *words]
         if self.program != SERVER:
             renamed = [word.replace("--", "--cluster-") for word in command[2:]]
             command = [self.program.removesuffix("server") + "cli", "--cluster", *renamed]
@@ -76,7 +76,7 @@ class Fleet:
             until(f"{address(node)} to serve", partial(serves, node, len(self.nodes)))
 
     def create(self) -> None:
-        self.tool("create", *map(address, self.nodes), "--replicas", "1")
+        self.tool("create", *map(address, self.nodes), "--replicas", "1", "--yes")
         self.wait_until_served()
 
     def form_from_seeds(self, count: int) -> None:
@@ -105,7 +105,7 @@ class Fleet:
         [node] = self.add(1)
         self.tool("add-node", address(node), address(self.nodes[0]))
         self.wait_until_served()
-        self.tool("rebalance", address(self.nodes[0]), "--use-empty-masters", "--threshold", "1")
+        self.tool("rebalance", address(self.nodes[0]), "--use-empty-masters", "--threshold", "1", "--yes")
         check(node.call("DBSIZE"), "the new shard has no keys")
 
     def fail_over(self) -> None:
