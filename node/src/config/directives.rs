@@ -1297,7 +1297,7 @@ pub static DIRECTIVES: &[Directive] = &[
         "cluster-restored",
         Text,
         "",
-        AtStart,
+        Repeatable,
         "Any word, such as the date, if the node starts from restored or copied files. It counts for one start.",
     ),
     d(
