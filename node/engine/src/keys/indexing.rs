@@ -75,7 +75,9 @@ impl Keys<'_> {
     pub(super) fn drop_indexes(&mut self, db: Option<u16>) {
         if db.is_none_or(|db| db == DB) {
             self.effects.indexed.clear();
-            let indexes = self.engine.search.on_emptied(self.cluster.is_some());
+            // A replica applies its stream without a view of the cluster.
+            let is_cluster = self.cluster.is_some() || self.settings.series.is_cluster;
+            let indexes = self.engine.search.on_emptied(is_cluster);
             if !indexes.is_empty() {
                 self.effects.garbage.push(Box::new(indexes));
             }
