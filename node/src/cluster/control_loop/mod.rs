@@ -548,8 +548,12 @@ impl<E: Env> Driver<E> {
         let Some((shard, former)) = self.roles.promoted_over(&self.core, topology) else { return };
         let heard = self.core.membership().peer(former).map_or(0, |p| p.offset);
         let (_, own) = self.roles.position();
+        let is_in_doubt = topology.passed_over_at(former).is_some();
         let former = topology.place_of(former);
         let lack = match (shard.lossy, shard.strict) {
+            (false, true) if is_in_doubt => {
+                "acknowledged writes are missing only if our files have lost synced bytes".to_string()
+            }
             (false, true) => "no acknowledged write is missing".to_string(),
             _ => format!(
                 "up to {} bytes of its writes that were heard of may be missing",
