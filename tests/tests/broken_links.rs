@@ -55,7 +55,7 @@ fn no_write_goes_to_another_cluster_at_the_address_of_a_node() {
 }
 
 #[test]
-fn a_replica_that_lags_does_not_answer_reads_after_watch() {
+fn a_replica_that_lags_answers_reads_only_after_readonly_and_before_watch() {
     let nodes = Cluster::new().replicas(1).witnesses(1).args(&["--port-face", "plain"]).start();
     let (primary, replica) = (&nodes[0].server, &nodes[1].server);
     nodes[0].insist("SET stock 1");
@@ -69,6 +69,8 @@ fn a_replica_that_lags_does_not_answer_reads_after_watch() {
     });
     nodes[0].insist("SET stock 2");
     let mut client = replica.client();
+    assert_eq!(client.run("GET stock"), "2");
+    client.ok("READONLY");
     assert_eq!(client.run("GET stock"), "1");
     client.send_raw(b"WATCH stock\r\nGET stock\r\n").unwrap();
     assert_eq!([client.receive_text(), client.receive_text()], ["OK", "2"]);

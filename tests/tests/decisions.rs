@@ -177,3 +177,15 @@ fn flushall_waits_for_a_part_that_is_held() {
     assert_eq!((other.run("EXEC"), client.receive_text()), ("130".into(), "OK".into()));
     assert_eq!(client.run("EXISTS a"), "0");
 }
+
+#[test]
+fn a_part_is_dropped_when_an_operator_gives_up_the_shard_that_decides() {
+    let mut nodes = cluster();
+    nodes[1].waits_for("cluster_voters", "5");
+    let links = prepared(&nodes);
+    nodes[2].server.kill();
+    nodes[0].server.kill();
+    drop(links);
+    tests::cli::succeeds(tests::cli::cluster(&[], &["fix", &nodes[1].address(), "--yes"]));
+    assert_eq!(value(&nodes[1], "a"), "100");
+}

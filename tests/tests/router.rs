@@ -354,6 +354,7 @@ fn one_shard_looks_like_a_primary_with_replicas() {
     replica.ok("INCR c");
     assert_eq!(replica.ok("EXEC").as_list().map(<[Value]>::len), Some(2));
     // The replica answers by itself a client that has not written.
+    replica.ok("CONFIG SET replica-local-reads yes");
     let mut replica = nodes[1].client();
     let reads = replica.info("keyspace_hits").parse::<u64>().expect("a number");
     wait_for("the write", || (replica.text("GET c") == "4").then_some(()));

@@ -93,6 +93,8 @@ impl Names {
 #[derive(Default)]
 struct Cursors {
     given: u64,
+    /// The low bits of all numbers, and how many these are.
+    tag: Option<(u64, u32)>,
     open: BTreeMap<u64, Cursor>,
 }
 impl Cursors {
@@ -372,7 +374,7 @@ impl Catalogue {
 
     /// Forgets all but settings. Returns the indexes, which take time to be freed.
     pub fn clear(&self) -> Arc<[Arc<Index>]> {
-        *lock(&self.cursors) = Cursors::default();
+        lock(&self.cursors).open.clear();
         let all = self.change(std::mem::take).all();
         all.iter().for_each(|index| index.retire());
         all
@@ -435,6 +437,13 @@ impl Catalogue {
 
     // Cursors.
 
+    /// Lets the numbers of new cursors end with `tag`. `seed` sets them apart from those before a restart.
+    #[doc(hidden)]
+    pub fn tag_cursors(&self, tag: u64, tag_bits: u32, seed: u64) {
+        let mut cursors = lock(&self.cursors);
+        (cursors.tag, cursors.given) = (Some((tag, tag_bits)), seed << 16);
+    }
+
     /// Answers with the first rows, and keeps the others.
     pub fn open_cursor(
         &self,
@@ -487,7 +496,9 @@ impl Catalogue {
         };
         cursors.given += 1;
         // Numbers that follow one another would be guessed by mistake.
-        let number = cursors.given.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 12 | 1;
+        let (tag, tag_bits) = cursors.tag.unwrap_or((1, 1));
+        let number =
+            (cursors.given.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (12 + tag_bits)).max(1) << tag_bits | tag;
         cursor.answer(rows.total, number, out);
         // The index may have been dropped while the query ran.
         if cursor.rows.len() > 0 && !index.is_dropped() {

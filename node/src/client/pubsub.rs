@@ -1,7 +1,7 @@
 //! Channels: who listens to what, over all workers.
 
 use super::message::{FRAME_BYTES, Message, Messages};
-use super::registry::{Client, Door};
+use super::registry::Client;
 use crossbeam::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use engine::Error;
 use engine::keys::Budget;
@@ -103,7 +103,7 @@ impl PubSub {
     }
 
     pub fn subscribe(&self, space: Space, name: &[u8], receiver: Receiver) {
-        if receiver.client.door == Door::Router && is_about_events(space, name) {
+        if receiver.client.hears_all_nodes() && is_about_events(space, name) {
             self.to_events.fetch_add(1, Ordering::Relaxed);
         }
         let mut tables = self.write();
@@ -130,7 +130,7 @@ impl PubSub {
         let table = &mut tables.spaces[space as usize];
         if let Some(receivers) = table.get_mut(name) {
             let removed = receivers.remove(&client);
-            if removed.is_some_and(|r| r.client.door == Door::Router) && is_about_events(space, name) {
+            if removed.is_some_and(|r| r.client.hears_all_nodes()) && is_about_events(space, name) {
                 self.to_events.fetch_sub(1, Ordering::Relaxed);
             }
             if receivers.is_empty() {

@@ -95,13 +95,16 @@ pub struct Client {
     pub homes: AtomicU16,
 }
 
+/// Bits of an id that name its node. Choice: JavaScript and Lua still hold the ids of eight billion connections exactly.
+pub(crate) const NODE_TAG_BITS: u32 = 20;
+
 /// Which port a client has connected to. What the server shows it follows from this, never from guessing what it is.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum Door {
     /// `port` or `tls-port`: this node.
     #[default]
     Node,
-    /// The same with `port-face plain`: this node as a primary, or as a replica that answers reads.
+    /// The same with `port-face plain`: the data of the whole cluster, and this node for operators.
     Plain,
     /// `router-port`: the whole cluster as one server.
     Router,
@@ -152,6 +155,8 @@ pub struct Clients {
     pub unix_path: OnceLock<Arc<str>>,
     all: Mutex<BTreeMap<u64, Arc<Client>>>,
     next: AtomicU64,
+    /// The low bits of new ids in a cluster; 0: they have none.
+    node_tag: AtomicU64,
     pub count: AtomicUsize,
     /// Those of them that are other nodes.
     nodes: AtomicUsize,
@@ -246,6 +251,10 @@ impl Clients {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn set_node_tag(&self, tag: u64) {
+        self.node_tag.store(tag, Ordering::Relaxed);
+    }
+
     pub fn add(&self, worker: usize, peer: SocketAddr, own: SocketAddr, now_ms: i64) -> Arc<Client> {
         self.add_at(Door::Node, worker, peer, own, now_ms)
     }
@@ -258,7 +267,9 @@ impl Clients {
         own: SocketAddr,
         now_ms: i64,
     ) -> Arc<Client> {
-        let id = self.next.fetch_add(1, Ordering::Relaxed) + 1;
+        let number = self.next.fetch_add(1, Ordering::Relaxed) + 1;
+        let tag = self.node_tag.load(Ordering::Relaxed);
+        let id = if tag == 0 { number } else { number << NODE_TAG_BITS | tag };
         let client = Arc::new(Client {
             id,
             door,
@@ -489,6 +500,10 @@ impl Client {
     }
     pub fn is_listener(&self) -> bool {
         self.is_listener.load(Ordering::Relaxed)
+    }
+    /// It gets the keyspace events and invalidations of all nodes. Another router, which may have come by a plain port, does not.
+    pub(crate) fn hears_all_nodes(&self) -> bool {
+        self.door.is_routed() && !self.is_listener()
     }
     pub fn has(&self, states: u32) -> bool {
         self.state.load(Ordering::Relaxed) & states != 0

@@ -8,7 +8,7 @@
 //!
 //! Invariant: while no client tracks keys nothing is remembered, and a command pays one branch.
 
-use super::registry::{Client, Door};
+use super::registry::Client;
 use engine::execute::session::Tracking as Mode;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,7 +81,7 @@ impl Tracking {
     /// A client of the router tracks keys.
     pub fn has_routed(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
-            && read(&self.clients).values().any(|tracker| tracker.client.door == Door::Router)
+            && read(&self.clients).values().any(|tracker| tracker.client.hears_all_nodes())
     }
     /// Clients that track, keys and clients in the table, prefixes.
     pub fn figures(&self) -> [usize; 4] {

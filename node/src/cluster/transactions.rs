@@ -9,9 +9,10 @@ use crate::route::link::{Greeting, Opened, Refused, greet};
 use crate::shared::Shared;
 use engine::execute::decision::Record;
 use futures_util::future::join_all;
-use proto::NodeId;
+use gossip::topology::{Primary, Topology};
 use proto::decision::{Fate, Known};
 use proto::resp::Value;
+use proto::{NodeId, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,14 +63,24 @@ async fn resolve<E: Env>(shared: &Shared<E>, record: Record<'_>) -> Option<()> {
 /// What the primary of a shard knows of a transaction.
 async fn outcome<E: Env>(shared: &Shared<E>, shard: &[u8], id: &[u8]) -> Option<Known> {
     let view = shared.view.load_full()?;
-    let Some(member) = view.nodes.iter().find(|node| node.shard.to_string().as_bytes() == shard) else {
+    let (topology, member) = (
+        shared.topology.load_full()?,
+        view.nodes.iter().find(|node| node.shard.to_string().as_bytes() == shard),
+    );
+    let Some(member) = member.filter(|member| !is_given_up(&topology, member.shard)) else {
         tracing::warn!(
-            "A transaction over several shards may be half done: one of its shards no longer exists"
+            "A transaction over several shards may be half done: one of its shards was removed or given up"
         );
         return Some(Known::Nothing);
     };
     let mut link = open(shared, target(&view, To::Shard(member.shard), b"")?, None).await.ok()?;
     call(&mut link, &[b"CLUSTER", b"HOP", b"OUTCOME", id]).await?.as_text().and_then(Known::of_word)
+}
+
+/// S9: an operator has given away all slots of a lost shard, which has ended its term.
+fn is_given_up(topology: &Topology, shard: ShardId) -> bool {
+    topology.shard(shard).is_some_and(|shard| shard.primary.boot == Primary::NOBODY)
+        && !topology.has_slots(shard)
 }
 
 /// Runs a part with the rights of its user, if there still is one.

@@ -297,7 +297,7 @@ const READWRITE: Command = Command {
 };
 fn set_readonly<E: Env>(cx: &mut HostCx<E>, is_readonly: bool) -> Outcome {
     // Valkey 8: it says as well whether reads are redirected.
-    let is_cluster = cx.host.batch_state.settings.is_cluster && cx.session.face != Face::OneServer;
+    let is_cluster = cx.host.batch_state.settings.is_cluster && cx.host.client.door != Door::Router;
     if !is_cluster && !cx.session.takes_redirects() {
         return Err(Error::text("ERR This instance has cluster support disabled"));
     }

@@ -252,7 +252,7 @@ async fn send<E: Env>(shared: &Arc<Shared<E>>, request: &Arc<Request>) -> Result
         let has_arrived = |(_, reply): &(&Vec<u8>, &Value)| !reply.is_error();
         let arrived: Vec<Vec<u8>> =
             sent.iter().zip(&answer.replies).filter(has_arrived).map(|(key, _)| key.clone()).collect();
-        delete(shared, request.db, &arrived);
+        delete(shared, request.db, &arrived, hint.is_some());
     }
     // Redis: what the target says goes before what became of the connection.
     match answer.replies.iter().find_map(links::failure).or(answer.error) {
@@ -291,7 +291,8 @@ fn restore_commands<E: Env>(
     Ok((commands, sent))
 }
 
-fn delete<E: Env>(shared: &Shared<E>, db: u16, keys: &[Vec<u8>]) {
+/// `stay_in_cluster`: their slot moves, so clients of routers still have them.
+fn delete<E: Env>(shared: &Shared<E>, db: u16, keys: &[Vec<u8>], stay_in_cluster: bool) {
     let mut by_slot: BTreeMap<Slot, Vec<&[u8]>> = BTreeMap::new();
     keys.iter().for_each(|k| by_slot.entry(Slot::of_key(k)).or_default().push(k));
     let mut gate = shared.engine.keyspace.gate().register();
@@ -311,7 +312,11 @@ fn delete<E: Env>(shared: &Shared<E>, db: u16, keys: &[Vec<u8>]) {
     let set = shared.settings().engine.notify_keyspace_events;
     if set & notify::GENERIC != 0 {
         let mut publish = |channel: &[u8], message: &[u8]| {
-            shared.publish(Space::Channel, channel, message);
+            if stay_in_cluster {
+                shared.repeat_event(channel, message);
+            } else {
+                shared.publish(Space::Channel, channel, message);
+            }
         };
         gone.iter().for_each(|c| publish_event(set, "del", db, &c.key, &mut publish));
     }

@@ -150,7 +150,11 @@ fn picture<E: Env>(cx: &HostCx<E>) -> Picture {
         // What a client has been told is what changes from now on.
         sentinel::tell(cx.shared(), |_, _| true);
     }
-    sentinel::picture(cx.shared(), &cx.host.client.own.ip().to_canonical().to_string())
+    sentinel::picture_by(
+        cx.shared(),
+        cx.host.batch_state.view,
+        &cx.host.client.own.ip().to_canonical().to_string(),
+    )
 }
 
 type Fields = Vec<(&'static str, String)>;

@@ -1510,7 +1510,14 @@ pub static DIRECTIVES: &[Directive] = &[
         Enum(&["cluster", "plain"]),
         "cluster",
         Any,
-        "What clients of a cluster see at its port: the cluster, or a primary and its replicas.",
+        "What clients of a cluster see at its port: the cluster, or one server as at the router.",
+    ),
+    d(
+        "replica-local-reads",
+        Bool,
+        "no",
+        Any,
+        "With port-face plain, a replica answers the reads of new connections from its own copy, which may lag.",
     ),
     d(
         "rdb-skip-unknown",

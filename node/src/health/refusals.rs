@@ -8,7 +8,6 @@ use engine::execute::closed::{self, WritesClosed};
 use engine::execute::decision::Record;
 use engine::execute::exec_context::Status;
 use engine::execute::sharing::Sharing;
-use engine::settings::EvictionPolicy;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The voters usually know the cause.
@@ -90,7 +89,8 @@ pub(super) fn of_some<E: Env>(shared: &Shared<E>, status: &Status) -> Option<Fin
     {
         let cause = "a transaction over several shards holds its slots until its deciding shard answers";
         return Some(
-            Finding::new(Refuses::Some, "held-slots", cause).advise("Start that shard, or remove it."),
+            Finding::new(Refuses::Some, "held-slots", cause)
+                .advise("Start that shard, or give it up with shoal-cli cluster fix."),
         );
     }
     if shared.clients.is_full(shared.connection_count(), shared.settings().maxclients) {
@@ -122,11 +122,8 @@ fn is_down<E: Env>(shared: &Shared<E>) -> bool {
 }
 
 fn is_full<E: Env>(shared: &Shared<E>) -> bool {
-    let (settings, keyspace) = (shared.settings(), &shared.engine.keyspace);
-    let (limit, policy) = (settings.engine.maxmemory, settings.engine.maxmemory_policy);
-    let has_expiring = || (0..keyspace.databases()).any(|db| keyspace.expires_len(db) > 0);
-    let may_evict = policy != EvictionPolicy::NoEviction && (!policy.is_volatile() || has_expiring());
-    let may_make_room = may_evict || shared.cold.makes_room(shared.env.now().mono);
+    let (limit, keyspace) = (shared.settings().engine.maxmemory, &shared.engine.keyspace);
+    let may_make_room = usage::may_evict(shared) || shared.cold.makes_room(shared.env.now().mono);
     let lost = shared.room.lost.load(Relaxed);
     limit > 0 && !may_make_room && keyspace.used_bytes() + usage::counted(shared) + lost > limit
 }

@@ -9,6 +9,7 @@
 use crate::client::registry::state;
 use crate::env::Env;
 use crate::shared::Shared;
+use engine::settings::EvictionPolicy;
 use std::fmt;
 use std::sync::atomic::Ordering;
 
@@ -103,6 +104,13 @@ pub(crate) fn counted_beside_documents<E: Env>(shared: &Shared<E>) -> u64 {
     let texts = shared.counters.text_bytes.load(Ordering::Relaxed);
     let clients = shared.clients.bytes_for_eviction() + shared.messages.held_bytes();
     (clients + shared.tracking.bytes()) as u64 + backlog + texts
+}
+
+/// Whether `maxmemory-policy` lets keys go to make room.
+pub(crate) fn may_evict<E: Env>(shared: &Shared<E>) -> bool {
+    let (policy, keyspace) = (shared.settings().engine.maxmemory_policy, &shared.engine.keyspace);
+    let has_expiring = || (0..keyspace.databases()).any(|db| keyspace.expires_len(db) > 0);
+    policy != EvictionPolicy::NoEviction && (!policy.is_volatile() || has_expiring())
 }
 
 /// Renews what [`counted`] takes from the last cron run.

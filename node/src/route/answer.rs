@@ -1,6 +1,6 @@
 //! Answers of other nodes, on their way to the client: each takes the place that its command has in the order of replies.
 
-use super::ask::is_nil;
+use super::ask::{error_reply, is_nil};
 use super::join::{join, say_if_partial};
 use super::link::Link;
 use super::pages::{Next, Page};
@@ -8,6 +8,7 @@ use crate::client::inbox::Past;
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
+use engine::Spec;
 use engine::execute::away::Join;
 use proto::view::Role;
 use proto::{ClusterView, Epoch, Mono, NodeId, ShardId, Slot};
@@ -65,6 +66,8 @@ pub struct Routed<E: Env> {
     pub watching: RefCell<Vec<Rc<Link<E>>>>,
     /// CLIENT UNBLOCK has ended its wait: with an error, or as if its time were up.
     pub unblocked: Cell<Option<bool>>,
+    /// The command that waits for keys of other nodes.
+    pub(super) blocked: RefCell<Option<(&'static Spec, Vec<Vec<u8>>)>>,
     /// Tells a task that waits for it of that, or of the client's end.
     pub wait_ends: Notify,
     /// It has sent more than commands about the node or its connection.
@@ -206,6 +209,9 @@ impl<E: Env> Answer<E> {
             _ => None,
         }
     }
+    pub(super) fn counts_subscribers(&self) -> bool {
+        self.part.as_ref().is_some_and(|(parts, _)| parts.counts_subscribers())
+    }
     /// Counts the command among those that its client has under way.
     pub(super) fn under_way(self, bytes: usize) -> Answer<E> {
         let routed = self.connection.routed();
@@ -236,6 +242,13 @@ impl<E: Env> Connection<E> {
     /// What EXEC answers when a watched key has changed, and a wait whose time is up.
     pub(super) fn nil(&self) -> &'static [u8] {
         if self.is_resp3() { b"_\r\n" } else { b"*-1\r\n" }
+    }
+    /// The error for a client that waits for keys of other nodes, and whose user has lost the permission for that.
+    pub(crate) fn denial_of_wait(&self) -> Option<Vec<u8>> {
+        let (blocked, session) = (self.routed().blocked.borrow(), self.session.borrow());
+        let (spec, args) = blocked.as_ref()?;
+        let denied = session.check(spec, &Vec::from_iter(args.iter().map(Vec::as_slice))).err()?;
+        Some(error_reply(&denied.error(session.user()?, spec).to_string()))
     }
     /// It keeps all that is kept for a client, and it is the client that holds this up.
     pub(crate) fn is_behind(&self) -> bool {
@@ -295,7 +308,12 @@ impl Parts {
     }
     /// Whether the error of a node that may be missing is the client's. A primary without slots need not have had a library that is deleted.
     fn fails_by(&self, error: &[u8]) -> bool {
-        self.how == Join::AllSucceeded && !error.starts_with(b"-ERR Library not found")
+        self.counts_subscribers()
+            || self.how == Join::AllSucceeded && !error.starts_with(b"-ERR Library not found")
+    }
+    /// Whether the command is PUBSUB, which needs the answer of each node that may have clients.
+    fn counts_subscribers(&self) -> bool {
+        matches!(self.how, Join::SumByName | Join::Distinct | Join::DistinctCount)
     }
     /// The whole answer, when the last part has come.
     fn put(&self, place: usize, reply: Vec<u8>) -> Option<Vec<u8>> {
@@ -334,6 +352,7 @@ impl<E: Env> Default for Routed<E> {
             is_publishing: Cell::new(false),
             watching: RefCell::default(),
             unblocked: Cell::new(None),
+            blocked: RefCell::default(),
             wait_ends: Notify::new(),
             has_used_keys: Cell::new(false),
             has_lost_primary: Cell::new(false),
@@ -500,12 +519,12 @@ impl<E: Env> Worker<E> {
         if routed.last_wait.get() == LastWait::UnderWay {
             routed.note_reply_to_wait(&reply);
         }
-        let is_wait = matches!(answer.kind, Kind::Wait(_));
-        if is_wait {
+        if matches!(answer.kind, Kind::Wait(_)) {
             connection.client.waits_away.store(false, Ordering::Relaxed);
-        }
-        if is_wait && routed.unblocked.take() == Some(true) && is_nil(&reply) {
-            reply = crate::worker::wait::UNBLOCKED.into();
+            if routed.unblocked.take() == Some(true) && is_nil(&reply) {
+                reply = connection.denial_of_wait().map_or(crate::worker::wait::UNBLOCKED.into(), Cow::from);
+            }
+            routed.blocked.take();
         }
         self.stats().net_out.add(reply.len() as u64);
         connection.fill_with(answer.number, reply.into_owned());

@@ -13,7 +13,7 @@ use engine::execute::away::{Join, is_for_all_nodes, is_of_all_keys};
 use engine::spec::{Group, flag};
 use engine::{Args, Error, Spec};
 use proto::resp::encode_command;
-use proto::view::{NodeView, Role};
+use proto::view::{Health, NodeView, Role};
 use proto::{ClusterView, FeatureLevel};
 use std::rc::Rc;
 
@@ -25,7 +25,8 @@ const NO_SYNC: Error = Error::text(
 
 /// For a command of the server that one node cannot answer for all at `router-port`: how the answers of all are joined.
 pub fn of_all_nodes(view: &ClusterView, door: Door, spec: &Spec, args: Args) -> Result<Option<Join>, Error> {
-    if door != Door::Router {
+    // Operators address one node at `port`, so there only the subscribers are those of all.
+    if door != Door::Router && !spec.full_name.starts_with("pubsub|") {
         return Ok(None);
     }
     let is_older = || view.lowest_level_of_all() < Some(FeatureLevel::WHOLE_CLUSTER);
@@ -62,7 +63,7 @@ pub(crate) fn drop_routed_replicas<E: Env>(shared: &Shared<E>) {
 pub(crate) fn drops_indexes<E: Env>(shared: &Shared<E>, connection: &Connection<E>, spec: &Spec) -> bool {
     let is_meant =
         spec.full_name == "flushall" || spec.full_name == "flushdb" && connection.session.borrow().db == 0;
-    is_meant && connection.client.door == Door::Router && shared.engine.search.is_on()
+    is_meant && connection.client.door.is_routed() && shared.engine.search.is_on()
 }
 
 pub fn is_publish(spec: &Spec) -> bool {
@@ -142,6 +143,10 @@ impl<E: Env> Worker<E> {
 /// Whether a node is asked, and as what.
 fn whom(view: &ClusterView, spec: &Spec, node: &NodeView) -> Option<To> {
     let is_here = node.id == view.myself;
+    if is_publish(spec) && !is_here && node.health != Health::Online {
+        // One node in trouble must not slow all publishers down.
+        return None;
+    }
     if spec.has(flag::PUBSUB) {
         return Some(if is_here { To::Node(node.id) } else { To::Optional(node.id) });
     }

@@ -25,6 +25,14 @@ const DECISION: Duration = Duration::from_millis(500);
 const GROUP_SLOTS_MAX: usize = 32;
 /// Sets of slots that are counted. When there are more, counting begins anew.
 const COUNTED_MAX: usize = 4096;
+/// How the ids of these migrations begin. Those of operators are drawn whole.
+const MIGRATION_MARK: u64 = 0x6a_7e40;
+const MARK_SHIFT: u32 = 40;
+
+/// Whether a router has started the migration with this id.
+pub(crate) fn has_started(id: u64) -> bool {
+    id >> MARK_SHIFT == MIGRATION_MARK
+}
 
 /// What one worker's runs on copies have cost.
 #[derive(Default)]
@@ -88,7 +96,8 @@ fn gather<E: Env>(shared: &Shared<E>, slots: &SlotGroup, bytes: &[(NodeId, usize
     let Some(view) = shared.view.load_full().filter(|view| view.is_ok && view.hints.is_empty()) else {
         return false;
     };
-    if view.lowest_level_of_all() < Some(FeatureLevel::WHOLE_CLUSTER) {
+    // An older node would not ask for room (S11).
+    if view.lowest_level_of_all() < Some(FeatureLevel::BEST_COPY) {
         return false;
     }
     let Some(plan) = Plan::of(&view, known.unwrap_or_default(), slots, bytes, slots_max) else {
@@ -100,7 +109,7 @@ fn gather<E: Env>(shared: &Shared<E>, slots: &SlotGroup, bytes: &[(NodeId, usize
         .note(format!("Slots {group} move to one shard: clients of the router use their keys together"));
     let value = Some(slot_groups::to_text(&plan.groups));
     let moves = plan.moves.into_iter().map(|(from, slots)| Request::MoveStart {
-        id: shared.env.rand(),
+        id: MIGRATION_MARK << MARK_SHIFT | shared.env.rand() >> (u64::BITS - MARK_SHIFT),
         slots: SlotRange::compact(slots),
         from,
         to: plan.to,

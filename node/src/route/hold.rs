@@ -3,6 +3,7 @@
 
 use super::answer::{Heard, Kind, NO_ROOM, To, Unrun};
 use super::link::Link;
+use super::links::LAST_ANSWERS;
 use super::shares::{Queue, script_for};
 use super::transaction::Across;
 use crate::env::Env;
@@ -28,6 +29,7 @@ const ASKING: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
 const OPTIONAL_TRIES: u32 = 2;
 
 pub(super) const DOWN: &[u8] = b"-CLUSTERDOWN The cluster is down\r\n";
+const UNCOUNTED: &[u8] = b"-TRYAGAIN A node does not answer, so its subscribers are not known\r\n";
 const BEHIND: &[u8] =
     b"-TRYAGAIN The command has waited behind an earlier one of this client, which had to try again\r\n";
 
@@ -63,6 +65,11 @@ impl<E: Env> Worker<E> {
             matches!(answer.kind, Kind::Wait(_)) && unrun.is_written && now.since(link.used.get()) > SERVED;
         if has_blocked || answer.tries == 0 && (!unrun.refusal.is_empty() || link.has_refused()) {
             (answer.since, answer.tries) = (now, 0);
+        }
+        let was_silent = link.unserved_since.get().is_some_and(|since| now.since(since) >= LAST_ANSWERS);
+        if was_silent && answer.counts_subscribers() {
+            // Unlike a refused connection, silence does not show that a node has no clients.
+            answer.tries = 0;
         }
     }
 
@@ -159,7 +166,9 @@ impl<E: Env> Worker<E> {
             let target = target(view, to, &first.refusal);
             // A node that has handed over ends the links of all routers, also of its own. It takes a new one until it ends.
             let is_farewell = to == To::Node(view.myself) && first.refusal.starts_with(b"-TRYAGAIN ");
-            let is_over = now.since(first.answer.since) > hold
+            let is_late = now.since(first.answer.since) > hold;
+            let lacks_subscribers = is_late && target.is_some() && first.answer.counts_subscribers();
+            let is_over = is_late
                 || !view.can_fail_over && is_down(&first.refusal)
                 || matches!(to, To::Optional(_)) && tries >= OPTIONAL_TRIES
                 || first.answer.stand_in().is_some()
@@ -179,6 +188,7 @@ impl<E: Env> Worker<E> {
                     self.answered(unrun.answer, connection.nil(), answered)
                 }
                 Some(node) if !is_over => self.send_anew(view, node, unrun, answered),
+                _ if lacks_subscribers => self.answered(unrun.answer, UNCOUNTED, answered),
                 _ => {
                     let is_behind = unrun.refusal.is_empty() && connection.routed().is_held_up.get();
                     let refusal = if is_behind { BEHIND } else { &unrun.refusal };
@@ -302,11 +312,10 @@ pub(crate) fn target(view: &ClusterView, to: To, refusal: &[u8]) -> Option<NodeI
             // After ASK as well: the move may have ended.
             None => view.owner(slot)?,
         },
-        To::Node(node) => view.node(&node)?,
+        To::Node(node) | To::Optional(node) => view.node(&node)?,
         To::Shard(shard) => {
             view.nodes.iter().find(|node| node.shard == shard && node.role == Role::Primary)?
         }
-        To::Optional(node) => view.node(&node).filter(|node| node.health == Health::Online)?,
         To::Watched => return None,
     };
     (node.health != Health::Failed).then_some(node.id)

@@ -18,7 +18,7 @@ use std::time::Duration;
 const SHARED_IDLE: Duration = Duration::from_secs(60);
 const OWN_IDLE: Duration = Duration::from_secs(10);
 /// Time for a node that seems to have failed, or that need not answer, to answer what it has.
-const LAST_ANSWERS: Duration = Duration::from_millis(500);
+pub(super) const LAST_ANSWERS: Duration = Duration::from_millis(500);
 
 /// See the module's head.
 pub(crate) struct Links<E: Env> {

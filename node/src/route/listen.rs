@@ -7,8 +7,7 @@
 //! Invariant: what is heard from another node is never passed to another router.
 
 use super::link::{Greeting, NAME, Opened, Refused, greet};
-use crate::client::pubsub::{Space, is_about_events};
-use crate::client::registry::Door;
+use crate::client::pubsub::is_about_events;
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::peer::{Connection, LinkEnd};
@@ -142,7 +141,7 @@ fn tell_of_gap<E: Env>(shared: &Shared<E>, node: NodeId, news: News) {
     match news {
         _ if shared.env.lacks_rule("M3") => {}
         News::Events => shared.disconnect_subscribers(node, |client, space, name| {
-            client.door == Door::Router && is_about_events(space, name)
+            client.hears_all_nodes() && is_about_events(space, name)
         }),
         News::Changes => invalidate_all_routed(shared),
     }
@@ -201,13 +200,7 @@ fn hand_on<E: Env>(shared: &Arc<Shared<E>>, value: Value) {
     match (parts.first().and_then(Value::as_text), &parts[..]) {
         (Some("pmessage"), [_, _, channel, message]) => {
             let (channel, message) = (channel.as_bytes(), message.as_bytes());
-            let is_routed = |door| door == Door::Router;
-            shared.publish_to(
-                is_routed,
-                Space::Channel,
-                channel.unwrap_or_default(),
-                message.unwrap_or_default(),
-            );
+            shared.pass_on_event(channel.unwrap_or_default(), message.unwrap_or_default());
         }
         (Some("invalidate"), [_, Value::Null]) => invalidate_all_routed(shared),
         (Some("invalidate"), [_, keys, link @ ..]) => {

@@ -15,10 +15,11 @@ mod ask;
 pub(crate) mod commits;
 pub mod dry_run;
 pub mod everywhere;
-mod gather;
+pub(crate) mod gather;
 pub(crate) mod hearing;
 pub mod hold;
 mod holding;
+pub(crate) mod ids;
 mod in_turn;
 mod join;
 pub mod link;
@@ -105,7 +106,7 @@ impl<E: Env> Worker<E> {
         replies: usize,
         answer: Answer<E>,
     ) {
-        if !answer.is_read {
+        if !answer.is_read && !matches!(answer.to, To::Node(_)) {
             answer.connection.routed().writes_at(view, node);
         }
         if node == view.myself && matches!(answer.to, To::Slot(_)) {

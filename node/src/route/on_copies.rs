@@ -319,6 +319,11 @@ impl<E: Env> Attempt<'_, E> {
 
     /// Counts the bytes that are copied from each node. True: that is too much, and the slots are on their way to one shard.
     fn waits_for_a_move(&self, bytes: &[(NodeId, usize)], is_large: bool) -> bool {
+        let answer = &self.across.answer;
+        if answer.is_read && !answer.connection.session.borrow().is_free() {
+            // The user may have no permission to change anything.
+            return false;
+        }
         let is_gathering =
             self.worker.router.gathering.note(&self.worker.shared, &self.slots, bytes, is_large);
         is_large && is_gathering && self.across.may_wait_for_a_move(self.worker)

@@ -31,8 +31,8 @@ const SCOPES: &[(Scope, &str)] = &[
     (Scope::AllNodes(Join::AllSucceeded), "save bgsave bgrewriteaof client|pause client|unpause"),
     (Scope::AllNodes(Join::Min), "lastsave"),
     (Scope::AllNodes(Join::Sum), "publish"),
-    (Scope::AllNodes(Join::SumByName), "pubsub|numsub"),
-    (Scope::AllNodes(Join::Distinct), "pubsub|channels"),
+    (Scope::AllNodes(Join::SumByName), "pubsub|numsub pubsub|shardnumsub"),
+    (Scope::AllNodes(Join::Distinct), "pubsub|channels pubsub|shardchannels"),
     (Scope::AllNodes(Join::DistinctCount), "pubsub|numpat"),
     (
         Scope::Cluster,
@@ -50,8 +50,8 @@ const SCOPES: &[(Scope, &str)] = &[
     (
         Scope::Node,
         "acl changes client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor ft.profile \
-         graph.config graph.info hotkeys latency lolwut memory mirror module monitor observe pfselftest pubsub|shardchannels \
-         pubsub|shardnumsub role script|show shutdown slowlog time",
+         graph.config graph.info hotkeys latency lolwut memory mirror module monitor observe pfselftest \
+         role script|show shutdown slowlog time",
     ),
     (
         Scope::Refused,

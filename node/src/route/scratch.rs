@@ -49,6 +49,7 @@ impl Job {
         let connection = &across.answer.connection;
         let (own, mut session) = (connection.session.borrow(), Session::new(connection.id));
         (session.db, session.is_resp3, session.users_epoch) = (own.db, own.is_resp3, own.users_epoch);
+        session.face = own.face;
         session.set_user(own.user().cloned(), true);
         let (commands, is_command, client) =
             (across.queue.clone(), across.is_command, connection.client.clone());

@@ -15,7 +15,7 @@ use crate::observe;
 use crate::shared::invalidate::{invalidate_own, remember};
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
-use engine::execute::away::{Join, Plan, has_parts, wait_of};
+use engine::execute::away::{Plan, has_parts, wait_of};
 use engine::execute::session::ReplyMode;
 use engine::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use engine::{Args, Error, Ran, Session, Spec};
@@ -50,7 +50,7 @@ pub fn is_of_one_owner(view: &ClusterView, queue: &Queue) -> bool {
     let mut owner = None;
     queue.iter().all(|(spec, args)| {
         match Plan::of(view, spec, &args.iter().map(Vec::as_slice).collect::<Vec<_>>()) {
-            Plan::Here | Plan::Everywhere(Join::Min) => true,
+            Plan::Here => true,
             Plan::At(slot) => {
                 let id = view.owner(slot).map(|node| node.id);
                 *owner.get_or_insert(id) == id
@@ -227,6 +227,7 @@ impl<E: Env> Worker<E> {
         if waits {
             answer.kind = Kind::Wait(answer.since);
             connection.client.waits_away.store(true, Ordering::Relaxed);
+            connection.routed().blocked.replace(Some((spec, args.iter().map(|arg| arg.to_vec()).collect())));
         }
         let (dry_run, must_wait) = {
             let session = connection.session.borrow();

@@ -33,7 +33,7 @@ impl Share {
             self.script_count += 1;
         }
         encode_command(args, &mut self.commands);
-        self.may_write |= !spec.has(flag::READONLY);
+        self.may_write |= !spec.has(flag::READONLY | flag::WAITS);
         self.count += 1;
         self.count - 1
     }
@@ -98,9 +98,7 @@ impl Shares {
             let whole = |slot| Part { slot, args: (0..args.len()).collect(), keys: Vec::new() };
             let primaries = || view.nodes.iter().filter_map(|node| Some(whole(node.slots.first()?.first)));
             let (parts, how, is_cut) = match Plan::of(view, spec, &args) {
-                Plan::Here | Plan::Everywhere(Join::Min) => {
-                    (vec![whole(anywhere)], Join::AllSucceeded, false)
-                }
+                Plan::Here => (vec![whole(anywhere)], Join::AllSucceeded, false),
                 Plan::At(slot) => (vec![whole(slot)], Join::AllSucceeded, false),
                 Plan::Pages(slot) if primaries().count() == 1 => {
                     (vec![whole(slot)], Join::AllSucceeded, false)

@@ -29,12 +29,17 @@ const PRIORITY: u32 = 100;
 
 /// What holds now. `own_ip`: the address by which a client has reached this node, for when the node knows none itself.
 pub fn picture<E: Env>(shared: &Shared<E>, own_ip: &str) -> Picture {
-    Picture { own: own_groups(shared, own_ip), followed: follow::describe(shared) }
+    picture_by(shared, shared.view.load().as_deref(), own_ip)
 }
 
-fn own_groups<E: Env>(shared: &Shared<E>, own_ip: &str) -> Vec<Group> {
+/// As [`picture`], by the view with which a command was admitted.
+pub(crate) fn picture_by<E: Env>(shared: &Shared<E>, view: Option<&ClusterView>, own_ip: &str) -> Picture {
+    Picture { own: own_groups(shared, view, own_ip), followed: follow::describe(shared) }
+}
+
+fn own_groups<E: Env>(shared: &Shared<E>, view: Option<&ClusterView>, own_ip: &str) -> Vec<Group> {
     let settings = shared.settings();
-    match (&*shared.view.load(), settings.is_cluster) {
+    match (view, settings.is_cluster) {
         (Some(view), _) => {
             let topology = shared.topology.load();
             let is_no_heir = |id| {
@@ -158,7 +163,7 @@ pub fn tell<E: Env>(shared: &Shared<E>, has_taken_over: impl Fn(&str, &str) -> b
     }
     // Nodes of a cluster know their addresses from each other.
     let own_ip = if settings.is_cluster { String::new() } else { reached_by(shared) };
-    let own = own_groups(shared, &own_ip);
+    let own = own_groups(shared, shared.view.load().as_deref(), &own_ip);
     let primary_of = |groups: &[Group], name: &str| {
         groups.iter().find(|group| group.name == name).map(|group| group.primary.id.clone())
     };
@@ -169,6 +174,7 @@ pub fn tell<E: Env>(shared: &Shared<E>, has_taken_over: impl Fn(&str, &str) -> b
         });
         if is_ready {
             told.own = own;
+            *proto::lock(&shared.sentinel.waiting_since) = None;
         }
         is_ready
     })

@@ -1,11 +1,13 @@
 //! What all threads see of the port for clients of Sentinel.
 
 use super::follow::state::FollowState;
-use super::picture::Picture;
+use super::picture::{Group, Picture};
 use crate::client::pubsub::PubSub;
 use engine::Table;
+use proto::{ClusterView, Mono, NodeId};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// See the module's head.
 pub struct SentinelState {
@@ -17,17 +19,33 @@ pub struct SentinelState {
     pub follow: FollowState,
     /// What subscribers were told last.
     told: Mutex<Picture>,
+    /// Since when commands wait for `told` to name a new primary.
+    pub(super) waiting_since: Mutex<Option<Mono>>,
     /// What SENTINEL SET was given of our own groups, by group and option. It is shown, and changes nothing.
     options: Mutex<BTreeMap<(String, String), String>>,
 }
 
 impl SentinelState {
     pub fn new(table: Table) -> SentinelState {
-        let (pubsub, follow, told, options) = Default::default();
-        SentinelState { table, pubsub, follow, told, options }
+        let (pubsub, follow, told, waiting_since, options) = Default::default();
+        SentinelState { table, pubsub, follow, told, waiting_since, options }
     }
     pub(super) fn told(&self) -> MutexGuard<'_, Picture> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+    /// Whether commands wait, because a shard has a primary that is not announced yet. Clients that learn of it close their connections to
+    /// the former one, and repeat what that has not answered.
+    #[cold]
+    pub(crate) fn is_switching(&self, view: &ClusterView, now: Mono) -> bool {
+        /// Choice: below the timeouts of clients. A new primary may never come to serve.
+        const WAIT_MAX: Duration = Duration::from_secs(1);
+        let is_replaced = |group: &Group| {
+            let announced = NodeId::from_hex(group.primary.id.as_bytes()).and_then(|id| view.node(&id));
+            announced.is_some_and(|node| !node.serves_slots())
+        };
+        let told = self.told();
+        told.own.iter().any(is_replaced)
+            && now < *proto::lock(&self.waiting_since).get_or_insert(now) + WAIT_MAX
     }
     fn options(&self) -> MutexGuard<'_, BTreeMap<(String, String), String>> {
         self.options.lock().unwrap_or_else(PoisonError::into_inner)

@@ -3,7 +3,7 @@
 use super::Shared;
 use crate::client::inbox::ClientMessage;
 use crate::client::message::{Audience, FRAME_BYTES};
-use crate::client::registry::{Client, Door, state};
+use crate::client::registry::{Client, state};
 use crate::client::tracking::{PARTS, Tracker, lock, read};
 use crate::env::Env;
 use engine::ChangedKey;
@@ -71,7 +71,7 @@ pub(crate) fn invalidate_all_routed<E: Env>(shared: &Shared<E>) {
 }
 
 fn is_routed(tracker: &Tracker) -> bool {
-    tracker.client.door == Door::Router
+    tracker.client.hears_all_nodes()
 }
 
 /// Tells the clients that have read the keys.

@@ -79,10 +79,20 @@ impl<E: Env> Shared<E> {
             message,
         )
     }
+    /// Sends a keyspace event that this node's router has heard at another node.
+    pub(crate) fn pass_on_event(&self, channel: &[u8], message: &[u8]) {
+        self.publish_anyway(
+            &mut self.pubsub.publisher(),
+            &Client::hears_all_nodes,
+            Space::Channel,
+            channel,
+            message,
+        );
+    }
     /// Sends the keyspace event of a write that has run at another node before. Clients of routers have heard it from there.
     pub(crate) fn repeat_event(&self, channel: &[u8], message: &[u8]) {
         let is_cluster = self.settings().is_cluster;
-        let is_meant = |client: &Client| !is_cluster || client.door != Door::Router && !client.is_listener();
+        let is_meant = |client: &Client| !is_cluster || !client.door.is_routed() && !client.is_listener();
         self.publish_anyway(&mut self.pubsub.publisher(), &is_meant, Space::Channel, channel, message);
     }
     /// As [`Shared::publish`], for a client that can be refused. `Err`: nobody has got the message.

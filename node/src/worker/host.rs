@@ -17,6 +17,7 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use storage::GateClosed;
 
 /// The host of one client's command.
@@ -150,6 +151,14 @@ impl<E: Env> HostCx<'_, '_, E> {
 }
 
 impl<'a, E: Env> NodeHost<'a, E> {
+    /// Whether the client is another shard that sends a slot, whole or key by key.
+    fn brings_moved_keys(&self) -> bool {
+        let is_running = |spec: &Spec| self.client.command.load(Ordering::Relaxed) == spec.id + 1;
+        self.client.is_importing.load(Ordering::Relaxed)
+            || self.batch_state.view.is_some_and(|view| view.hints.iter().any(|hint| hint.to == view.myself))
+                && self.shared.engine.table.declared(b"restore-asking").is_some_and(is_running)
+    }
+
     /// For a thread that does not have the client's connection.
     pub(crate) fn new(
         functions: &'a HostFns<E>,
@@ -241,13 +250,13 @@ impl<E: Env> Host for NodeHost<'_, E> {
         self.shared.dispose_at(self.shared.inbox_of(self.client), garbage);
     }
     fn publish(&mut self, channel: &[u8], message: &[u8]) {
-        match self.client.is_importing.load(std::sync::atomic::Ordering::Relaxed) {
+        match self.brings_moved_keys() {
             true => self.shared.repeat_event(channel, message),
             false => _ = self.shared.publish(Space::Channel, channel, message),
         }
     }
     fn publishes_together(&self) -> bool {
-        !self.client.is_importing.load(std::sync::atomic::Ordering::Relaxed)
+        !self.brings_moved_keys()
     }
     fn publish_together(&mut self, messages: &[engine::execute::exec_context::Published]) {
         self.shared.publish_together(messages, self.batch_state.settings.is_cluster);

@@ -492,7 +492,8 @@ impl<E: Env> Worker<E> {
         session.is_tls = self.shared.env.is_secure(&stream);
         if door.is_routed() {
             (session.face, session.has_router) = (Face::OneServer, true);
-            session.is_readonly = door == Door::Plain;
+            session.is_readonly =
+                door == Door::Plain && self.shared.config().get("replica-local-reads") == "yes";
         }
         if door == Door::Sentinel {
             session.use_own_commands();

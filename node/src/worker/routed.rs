@@ -11,6 +11,7 @@ use crate::env::Env;
 use crate::route::answer::{Seen, To};
 use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
 use crate::route::hold::{self, home};
+use crate::route::ids;
 use crate::route::link::End;
 use crate::route::on_copies::runs_on_copies;
 use crate::route::send::{is_of_one_owner, is_watch, must_run_alone, stays_here};
@@ -21,7 +22,7 @@ use engine::execute::transaction;
 use engine::regions::home::is_for_home;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Args, Error, Session, Spec};
-use proto::{ClusterView, Slot};
+use proto::{ClusterView, NodeId, Slot};
 use std::rc::Rc;
 
 /// Where the next command of a client runs.
@@ -35,6 +36,8 @@ enum Way {
     /// Here, from where it goes to its home region.
     Home,
     Away(&'static Spec, Plan),
+    /// At the node that has given out an id which it names.
+    Named(&'static Spec, NodeId),
     /// A transaction that another node carries out; `None`: several do.
     Transaction(&'static Spec, Option<To>),
     Refused(Error),
@@ -45,7 +48,7 @@ impl Way {
     fn is_alone(&self, session: &Session) -> bool {
         match self {
             Way::Here | Way::Refused(_) => false,
-            Way::Alone | Way::Unwatch | Way::Home | Way::Transaction(..) => true,
+            Way::Alone | Way::Unwatch | Way::Home | Way::Named(..) | Way::Transaction(..) => true,
             Way::Away(spec, plan) => must_run_alone(session, spec, plan),
         }
     }
@@ -157,7 +160,7 @@ impl<E: Env> Worker<E> {
             Ok("psubscribe") => Space::Pattern,
             _ => return false,
         };
-        connection.client.door == Door::Router
+        connection.client.hears_all_nodes()
             && view.nodes.len() > 1
             && connection.session.borrow().is_authenticated()
             && args[1..].iter().any(|name| is_about_events(space, name))
@@ -165,14 +168,13 @@ impl<E: Env> Worker<E> {
     }
 
     /// This node was a primary, and is a replica now. Sentinel disconnects the clients of such a server, so that they ask for the new
-    /// one. Subscribers would miss events here. Other clients stay, and read from the new primary. So does a tool that changes roles.
+    /// one. Other clients stay, and read from the new primary. So does a tool that changes roles.
     pub(super) fn lose_primary(&self, connection: &Rc<Connection<E>>) {
         let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else { return };
         let routed = connection.routed();
         routed.has_lost_primary.set(true);
-        if routed.has_used_keys.get() && self.shared.has_sentinels(&view)
-            || connection.session.borrow().is_subscribed()
-        {
+        let is_application = routed.has_used_keys.get() || connection.session.borrow().is_subscribed();
+        if is_application && !connection.client.is_listener() && self.shared.has_sentinels(&view) {
             routed.is_leaving.set(true);
             if connection.phase() == Phase::Ready && !connection.has_deferred.get() {
                 connection.close(true);
@@ -226,8 +228,21 @@ impl<E: Env> Worker<E> {
         match way {
             Way::Here | Way::Home => {}
             // Links are for its user and its protocol, which may change.
-            Way::Alone => connection.routed().links.borrow_mut().clear(),
-            Way::Unwatch => end_remote_watch(connection),
+            Way::Alone => {
+                connection.routed().links.borrow_mut().clear();
+                if item.spec.is_some_and(|spec| writes_at_all_shards(spec, &batch.args(item))) {
+                    for primary in view.nodes.iter().filter(|node| node.serves_slots()) {
+                        connection.routed().writes_at(view, primary.id);
+                    }
+                }
+            }
+            Way::Unwatch => {
+                connection.routed().links.borrow_mut().clear();
+                end_remote_watch(connection);
+            }
+            Way::Named(spec, node) => {
+                self.send_to_named_node(connection, view, (spec, &batch.args(item), batch.raw(item)), node);
+            }
             Way::Away(spec, plan) => {
                 if spec.has(flag::DETACHES) {
                     self.drop_job(connection.id);
@@ -252,7 +267,7 @@ impl<E: Env> Worker<E> {
         let has_lease = batch_state.status.has_lease && !session.is_sent_on;
         let is_served_here = |slot: Slot| has_lease && owner(slot) == Some(view.myself);
         let runs_here = |slot: Slot| is_served_here(slot) && !connection.routed().goes_by_link();
-        // A replica answers reads by itself at the port that shows it as one.
+        // After READONLY, or with `replica-local-reads`.
         let is_read_here = |spec: &Spec, slot: Slot| {
             session.is_readonly
                 && !has_lease
@@ -290,6 +305,9 @@ impl<E: Env> Worker<E> {
         let is_for_here =
             item.is_error || !session.is_authenticated() || session.is_subscribed() && !session.is_resp3;
         let Ok(spec) = self.shared.engine.table.resolve(&args) else { return Way::Alone };
+        if spec.full_name == "reset" && !item.is_error {
+            return Way::Unwatch;
+        }
         // ASKING comes from a node that moves a key.
         if is_for_here || session.is_monitor || session.is_asking {
             return Way::Alone;
@@ -312,9 +330,15 @@ impl<E: Env> Worker<E> {
                     return way_of_transaction(spec, &session, connection, view, is_served_here);
                 }
                 FlowCommand::Watch if !session.in_multi() => {}
+                FlowCommand::Discard if !session.in_multi() => return Way::Alone,
                 FlowCommand::Discard | FlowCommand::Unwatch => return Way::Unwatch,
                 _ => return Way::Alone,
             }
+        }
+        match ids::node_of(view, spec, &args) {
+            Ok(None) => {}
+            Ok(Some(node)) => return Way::Named(spec, node),
+            Err(error) => return Way::Refused(error),
         }
         // What concerns all primaries runs here if there is no other.
         let is_only = || {
@@ -376,6 +400,11 @@ fn end_remote_watch<E: Env>(connection: &Connection<E>) {
     connection.routed().watching.take().iter().for_each(|link| link.close(End::Unrun));
 }
 
+/// Whether a command that runs here has the other shards delete keys, which a later WAIT is about.
+fn writes_at_all_shards(spec: &Spec, args: Args) -> bool {
+    spec.has(flag::WRITE) && ::search::variants::deletes_documents(&spec.full_name, args)
+}
+
 /// Whether a command that names no key may use the data all the same.
 fn needs_primary(spec: &Spec) -> bool {
     spec.has(flag::SCRIPT | flag::WRITE)
@@ -401,7 +430,7 @@ fn way_of_transaction<E: Env>(
     let keyless = || multi.queue.iter().filter(|(spec, _)| spec.command.keys.is_empty());
     let is_of_one = slots.iter().all(|slot| Some(owner(slot)) == first)
         && (keyless().next().is_none() || is_of_one_owner(view, &multi.queue));
-    let uses_data = multi.flags() & (flag::SCRIPT | flag::WRITE | flag::WHOLE_DB) != 0
+    let uses_data = multi.flags() & (flag::SCRIPT | flag::WRITE | flag::WHOLE_DB | flag::WAITS) != 0
         && multi.flags() & flag::LATER == 0;
     let slot = slots.first().copied().or((uses_data || session.is_sent_on).then(|| home(view)));
     let refused = |reason| {
@@ -409,7 +438,9 @@ fn way_of_transaction<E: Env>(
     };
     let is_of_all_nodes = |(spec, args): &&(&Spec, Vec<Vec<u8>>)| {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        !is_publish(spec) && of_all_nodes(view, connection.client.door, spec, &args) != Ok(None)
+        connection.client.door == Door::Router
+            && !is_publish(spec)
+            && of_all_nodes(view, Door::Router, spec, &args) != Ok(None)
     };
     if let Some((spec, _)) = keyless().find(is_of_all_nodes) {
         return refused(format!("'{}' is for all nodes, so send it outside of MULTI", spec.full_name));

@@ -268,7 +268,9 @@ impl<E: Env> Worker<E> {
         let looked_up_before = looked_up();
         let mut result = self.run_items(core, inside, batch, group, batch_state, &mut session, ahead);
         let is_touched = looked_up() != looked_up_before || session.written != written;
-        if !is_touched && (is_hop || result.ran < group.items.len()) {
+        if !is_touched && connection.client.door == Door::Sentinel {
+            result.is_data = false;
+        } else if !is_touched && (is_hop || result.ran < group.items.len()) {
             // A command that waits has shown nothing, so a change of roles need not end its connection.
             let ran = &batch.items[group.items.start..][..result.ran];
             result.is_data = ran.iter().any(|item| self.may_show_data(batch, item, is_hop));
@@ -571,7 +573,15 @@ impl<E: Env> Worker<E> {
         }
         let engine = &self.shared.engine;
         let resolved = match item.spec {
-            _ if connection.client.door == Door::Sentinel => self.shared.sentinel.table.resolve(args),
+            _ if connection.client.door == Door::Sentinel => {
+                if batch_state
+                    .view
+                    .is_some_and(|view| self.shared.sentinel.is_switching(view, batch_state.now.mono))
+                {
+                    return Outcome::again_later();
+                }
+                self.shared.sentinel.table.resolve(args)
+            }
             Some(spec) => Ok(spec),
             None => engine.table.resolve(args),
         };
@@ -782,6 +792,12 @@ impl<E: Env> Worker<E> {
     pub(super) fn recheck_waiting(self: &Rc<Self>) {
         let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
         for connection in connections {
+            if connection.client.waits_away.load(Ordering::Relaxed) {
+                self.renew_user(&connection);
+                if connection.denial_of_wait().is_some() {
+                    self.unblock_away(&connection, true);
+                }
+            }
             let Some(waiter) = connection.waiter() else { continue };
             self.renew_user(&connection);
             if !waiter.is_allowed_to(&connection.session.borrow()) {

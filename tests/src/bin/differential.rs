@@ -259,10 +259,10 @@ impl Pair<'_> {
             let seed = seed * KINDS.len() as u64 + number;
             let rest = front.rest();
             let mut ours = Dialogue::new([seed / 7, seed / 43].map(|number| front.port(number)), seed);
-            // Subscribers are disconnected from a plain port that loses its role, and may hear a message twice when sides change.
+            // Subscribers may hear a message twice when sides change.
             // A script that was loaded at Shoal is unknown to the upstream.
-            let steady = KINDS_WITHOUT_MESSAGES - usize::from(front.way == Way::Upstream);
-            let _rest = (front.way != Way::Router && number as usize >= steady).then_some(rest);
+            let steady = KINDS_WITHOUT_MESSAGES - 1;
+            let _rest = (front.way == Way::Upstream && number as usize >= steady).then_some(rest);
             let mut theirs = Dialogue::new([self.servers[1].borrow().port; 2], seed);
             kind(&mut ours);
             kind(&mut theirs);

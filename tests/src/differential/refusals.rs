@@ -82,7 +82,7 @@ pub const REFUSALS: &[Refusal] = &[
         "`shoal-cli cluster` changes roles",
     ),
     of_any(
-        "READONLY, and CLUSTER at `router-port`",
+        "READONLY and CLUSTER at `router-port`",
         &["cluster support disabled"],
         "None is needed: clients take it for one server",
     ),

@@ -270,11 +270,17 @@ pub fn wait_of(spec: &Spec, args: Args) -> Option<Wait> {
         _ if spec.command.group == Group::Series => {
             ((4..args.len()).find(|place| args[place - 1].eq_ignore_ascii_case(b"BLOCK"))?, 1)
         }
-        _ => (args.len() - 1, 1000),
+        _ => (place_of_timeout(spec).unwrap_or(args.len() - 1), 1000),
     };
     let ms =
         crate::text::number::parse_f64(args[place]).map_or(0, |time| (time * unit_ms as f64).ceil() as u64);
     Some(Wait { place, unit_ms, ms })
+}
+
+/// `None`: it follows any number of keys, and so comes last.
+fn place_of_timeout(spec: &Spec) -> Option<usize> {
+    let mut fixed = spec.command.args.iter().take_while(|arg| !arg.is_multiple);
+    fixed.position(|arg| arg.name == "timeout").map(|at| at + 1)
 }
 
 #[cfg(test)]
@@ -352,6 +358,7 @@ mod tests {
             wait_of(table.resolve(&args).expect("a command"), &args).map(|wait| (wait.place, wait.ms))
         };
         assert_eq!(wait("BLPOP a b 1.5"), Some((3, 1500)));
+        assert_eq!(wait("BLMOVEM a b LEFT RIGHT 2 COUNT 5 BULK"), Some((5, 2000)));
         assert_eq!(wait("BZMPOP 2 1 a MIN"), Some((1, 2000)));
         assert_eq!(wait("XREADGROUP GROUP BLOCK c BLOCK 20 STREAMS a >"), Some((5, 20)));
         assert_eq!((wait("XREAD STREAMS BLOCK 0"), wait("LPOP a")), (None, None));

@@ -553,6 +553,8 @@ fn run_placed(
     slots: &[Slot],
 ) -> Result<Outcome, Error> {
     let route = match context.cluster {
+        // A cursor is at the node that has opened it, which may be a replica.
+        Some(_) if slots.is_empty() && spec.full_name.starts_with("ft.cursor|") => Route::Here,
         Some(_) => admission::route(context, session, slots, spec.command.flags)?,
         None => Route::Here,
     };

@@ -48,6 +48,9 @@ impl<E: Env> Driver<E> {
         releases.insert(self.core.id(), self.shared.release.clone());
         let view = Arc::new(view.with_releases(releases));
         self.messages.follow(&self.core, &view);
+        if self.shared.view.load().as_ref().is_none_or(|before| before.myself != view.myself) {
+            crate::route::ids::tag_with(&self.shared, view.myself);
+        }
         let before = self.shared.view.swap(Some(view.clone()));
         if before.as_ref().is_some_and(|before| before.is_ok) != view.is_ok {
             self.tell(format!("Cluster state changed: {}", if view.is_ok { "ok" } else { "fail" }));

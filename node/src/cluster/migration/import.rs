@@ -15,10 +15,11 @@ const DECISION: Duration = Duration::from_secs(2);
 /// The reply to BEGIN of a target that knows CHECK and BEHIND. Older ones answer OK.
 pub(super) const BEGUN: &str = "OK CHECK";
 
-/// CLUSTER SYNCSLOTS BEGIN, BEHIND, CHECK, STAMP or RESTORE.
+/// CLUSTER SYNCSLOTS BEGIN, ROOM, BEHIND, CHECK, STAMP or RESTORE.
 pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     match cx.args.len() {
         7 if cx.is_word(2, "BEGIN") => begin(cx),
+        5 if cx.is_word(2, "ROOM") && cx.session.importing.is_some() => room(cx),
         6 if cx.is_word(2, "CHECK") && cx.session.importing.is_some() => check(cx),
         3 if cx.is_word(2, "BEHIND") && cx.session.importing.is_some() => behind(cx),
         4 if cx.is_word(2, "STAMP") => {
@@ -47,6 +48,14 @@ fn restore<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     }
     (cx.session.importing, cx.session.face) = (Some(std::sync::Arc::new(true.into())), Face::Cluster);
     cx.ok()
+}
+
+/// CLUSTER SYNCSLOTS ROOM id bytes: 1 if so much memory is kept for the slots, and 0 if this node takes any amount.
+fn room<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    engine::execute::admission::check_import(cx.session)?;
+    let has_limit = super::room::reserve(cx.shared(), number(cx, 3)?, number(cx, 4)?)?;
+    cx.out.int(has_limit.into());
+    Ok(HostOutcome::Done)
 }
 
 /// CLUSTER SYNCSLOTS BEHIND: by how many bytes the last of the online replicas is behind what this connection has brought. With

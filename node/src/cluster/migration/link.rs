@@ -1,4 +1,4 @@
-//! One attempt of a move, as bytes: BEGIN, the snapshot, the writes behind it, CHECK; and the target's replies.
+//! One attempt of a move, as bytes: BEGIN, ROOM, the snapshot, the writes behind it, CHECK; and the target's replies.
 
 use super::import::BEGUN;
 use super::writes::{each_command, moving_part, selected};
@@ -112,7 +112,7 @@ impl<E: Env> Sender<E> {
         let (stream, _) = connection.into_parts();
         let (reader, writer) = tokio::io::split(stream);
         let replies = spawn_local(read_replies(reader, level, self.progress.clone()));
-        let result = self.send(writer).await;
+        let result = self.send(writer, level).await;
         replies.abort();
         result
     }
@@ -170,7 +170,7 @@ impl<E: Env> Sender<E> {
         ))
     }
 
-    async fn send(&self, writer: WriteHalf<E::Stream>) -> Result<(), String> {
+    async fn send(&self, writer: WriteHalf<E::Stream>, level: Option<FeatureLevel>) -> Result<(), String> {
         let mut out = Out {
             writer,
             progress: self.progress.clone(),
@@ -191,6 +191,10 @@ impl<E: Env> Sender<E> {
                 self.mv.id
             );
         }
+        if level >= Some(FeatureLevel::BEST_COPY) && self.reserve(&mut out, 0).await? {
+            let bytes = super::room::measure(&self.shared, &self.mv.slots).await;
+            self.reserve(&mut out, bytes).await?;
+        }
         let reader = self.copy(&mut out).await?;
         if self.progress.can_check.get() {
             self.replicated(&mut out).await?;
@@ -199,6 +203,15 @@ impl<E: Env> Sender<E> {
         self.progress.is_copied.set(true);
         self.progress.changed.notify_one();
         self.follow(&mut out, reader).await
+    }
+
+    /// S11. False: the target takes any amount, so the slots need not be measured.
+    async fn reserve(&self, out: &mut Out<E>, bytes: u64) -> Result<bool, String> {
+        let [id, bytes] = [self.mv.id, bytes].map(|number| number.to_string());
+        out.command(&["CLUSTER", "SYNCSLOTS", "ROOM", &id, &bytes].map(str::as_bytes));
+        out.flush().await?;
+        self.acknowledged(out).await?;
+        Ok(self.progress.last_number.get() == 1)
     }
 
     /// Waits until everything that was sent is acknowledged.

@@ -117,6 +117,8 @@ pub struct Arriving {
     connections: BTreeMap<u64, Arc<AtomicBool>>,
     /// By move whose keys are all here: until when commands on its slots wait for the decision.
     pub(super) due: BTreeMap<u64, (Mono, Vec<SlotRange>)>,
+    /// By move: the bytes that it has announced (S11).
+    pub(super) reserved: BTreeMap<u64, u64>,
 }
 
 impl Arriving {
@@ -136,6 +138,7 @@ impl Arriving {
     pub fn retain(&mut self, is_listed: impl Fn(u64) -> bool) {
         self.attempts.retain(&is_listed);
         self.due.retain(|id, _| is_listed(*id));
+        self.reserved.retain(|id, _| is_listed(*id));
         self.connections.retain(|id, connection| {
             let stays = is_listed(*id);
             connection.store(stays, Ordering::Release);

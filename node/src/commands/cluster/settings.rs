@@ -24,9 +24,11 @@ pub fn is_decided(name: &str) -> bool {
 /// Whether this client's CONFIG SET of a directive is for the whole cluster. One about data is so at `router-port`, and from then on
 /// at every port.
 pub(crate) fn is_for_all_nodes<E: Env>(cx: &HostCx<E>, name: &str) -> bool {
-    let is_at_router = |view: &ClusterView| {
-        cx.host.client.door == Door::Router && view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER)
-    };
+    // Applications turn keyspace events on by themselves, also at a plain port.
+    let door = cx.host.client.door;
+    let is_routed = door == Door::Router || door == Door::Plain && name == "notify-keyspace-events";
+    let is_at_router =
+        |view: &ClusterView| is_routed && view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER);
     let has_value =
         || cx.shared().topology.load().as_ref().is_some_and(|topology| topology.setting(name).is_some());
     is_decided(name)
@@ -63,9 +65,11 @@ pub fn decide<E: Env>(
     note(cx);
     let (is_nested, shared) = (cx.is_nested(), cx.shared().clone());
     let begins_sharing = values.iter().any(|(name, value)| *name == sharing::DIRECTIVE && value == "yes");
-    // A client of the router cannot choose the node that gets its next command. A new feed or durability must hold for all later writes.
-    let awaits_all = cx.host.client.door == Door::Router
-        || values.iter().any(|(name, _)| ["durability", crate::config::changes::DIRECTIVE].contains(name));
+    // A client of the router cannot choose the node that gets its next command. Some values must hold for all later writes.
+    let is_for_writes =
+        |name| ["durability", "notify-keyspace-events", crate::config::changes::DIRECTIVE].contains(name);
+    let awaits_all =
+        cx.host.client.door == Door::Router || values.iter().any(|(name, _)| is_for_writes(name));
     let values = values.into_iter().map(|(name, value)| (name.to_string(), Some(value))).collect();
     let ask = move |reply: PendingReply<E::Socket>| {
         ask_voters(&shared.clone(), values, move |result| {

@@ -73,7 +73,8 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 if let Some(dry_run) = dry_run {
                     dry_run.ask(&shared).await?;
                 }
-                ask::ask_all(&shared, &question).await
+                let partly = |error| format!("{error} (other shards may have deleted their documents)");
+                ask::ask_all(&shared, &question).await.map_err(partly)
             };
             if let Err(text) = delete.await {
                 return reply.answer(|out| out.error(&text));

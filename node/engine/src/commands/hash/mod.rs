@@ -534,7 +534,7 @@ pub const HSCAN: Command = Command {
 };
 fn hscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<Hash>(cx, "NOVALUES")? else { return Ok(()) };
-    let (mut found, budget) = (Vec::new(), cx.keys.budget());
+    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx.keys));
     let at_ms = cx.keys.fields_at();
     let hash = held::<Hash>(cx.keys, cx.args[1])?.map(|hash| hash.live(at_ms));
     let next = hash.map_or(0, |hash| {
@@ -545,7 +545,7 @@ fn hscan(cx: &mut Cx) -> Result<(), Error> {
         })
     });
     budget.verdict()?;
-    scan::page_of_collection(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
+    layout.page(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
     for (field, value) in found {
         cx.out.bulk(field);
         if !filter.is_bare {

@@ -134,12 +134,38 @@ pub fn begin_of_collection<'a, C: Collection + 'static>(
             at += 2;
         }
     }
-    Ok(Some((reversed(cursor), filter)))
+    Ok(Some((Layout::of(cx.keys).place(cursor), filter)))
 }
 
-/// As [`page`], for HSCAN, SSCAN and ZSCAN. `next`: as the collection has given it.
-pub(crate) fn page_of_collection(out: &mut Reply, next: u64, len: usize) {
-    page(out, reversed(next), len);
+/// Each process has its own order of elements. A client of the router cannot know that another node answers its next call, so its
+/// cursors say which order they are for. A scan begins again in another one.
+#[derive(Clone, Copy)]
+pub(crate) struct Layout {
+    tag: u64,
+    tag_bits: u32,
+}
+
+impl Layout {
+    /// Choice: a cursor usually keeps within the 14 digits that Lua writes.
+    const TAG_BITS: u32 = 12;
+
+    pub fn of(keys: &Keys) -> Layout {
+        if !keys.is_for_all_nodes {
+            return Layout { tag: 0, tag_bits: 0 };
+        }
+        // The seed itself is secret.
+        let hash = xxhash_rust::xxh3::xxh3_64_with_seed(b"layout", keys.settings.thresholds.hash_seed);
+        Layout { tag: hash >> (u64::BITS - Layout::TAG_BITS), tag_bits: Layout::TAG_BITS }
+    }
+
+    fn place(self, cursor: u64) -> u64 {
+        if cursor & ((1 << self.tag_bits) - 1) == self.tag { reversed(cursor >> self.tag_bits) } else { 0 }
+    }
+
+    /// As [`page`], for HSCAN, SSCAN and ZSCAN. `next`: as the collection has given it.
+    pub fn page(self, out: &mut Reply, next: u64, len: usize) {
+        page(out, if next == 0 { 0 } else { reversed(next) << self.tag_bits | self.tag }, len);
+    }
 }
 
 pub const SCAN: Command = Command {

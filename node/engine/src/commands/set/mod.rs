@@ -292,7 +292,7 @@ pub const SSCAN: Command = Command {
 };
 fn sscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<Set>(cx, "")? else { return Ok(()) };
-    let (mut found, budget) = (Vec::new(), cx.keys.budget());
+    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx.keys));
     let next = held::<Set>(cx.keys, cx.args[1])?.map_or(0, |set| {
         set.scan(cursor, filter.count, &mut |member| {
             if filter.is_match_within(&member, &budget) {
@@ -301,7 +301,7 @@ fn sscan(cx: &mut Cx) -> Result<(), Error> {
         })
     });
     budget.verdict()?;
-    scan::page_of_collection(cx.out, next, found.len());
+    layout.page(cx.out, next, found.len());
     found.iter().for_each(|m| cx.out.bulk(m));
     Ok(())
 }

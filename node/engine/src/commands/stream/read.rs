@@ -572,6 +572,7 @@ fn read_for(
     let (out, now_ms) = (&mut *cx.out, cx.keys.now_ms);
     let (mut is_any, mut delivered, mut new) = (true, Vec::new(), 0);
     let (name, mut last_new) = (group, None);
+    let is_on_copies = cx.keys.is_for_all_nodes && cx.keys.cluster.is_none();
     let effects = cx.keys.update(key, |stream: &mut Stream| {
         stream.with_group(name, |log, group| {
             let (owner, is_created) = super::see_consumer(group, consumer, now_ms);
@@ -593,7 +594,9 @@ fn read_for(
                     }
                 }
                 Want::History(after) => {
-                    is_any = read_history(out, log, group, owner, now_ms, after, request.count(), budget);
+                    let mut reading =
+                        Reading { out, log, group, owner, now_ms, budget, delivered: &mut delivered };
+                    is_any = reading.read_history(after, request.count(), is_on_copies);
                 }
             }
             if let Some(notes) = &mut notes {
@@ -686,6 +689,39 @@ impl<'s> Reading<'_, 's> {
         (new, last)
     }
 
+    /// Shows a consumer what it has not acknowledged, as a further delivery. False: there is no more room.
+    // Redis 7.0: neither time nor number of such deliveries is replayed. The owner of a router's copy needs them, though.
+    fn read_history(&mut self, after: StreamId, count: usize, is_replayed: bool) -> bool {
+        let from = after.next().expect("the greatest id means new entries");
+        let ids = Vec::from_iter(
+            self.group.by_id(self.owner).pending_from(from).take(count.min(self.budget.entries)),
+        );
+        let (mark, mut n) = (self.out.mark(), 0);
+        for &id in &ids {
+            let entry = self.log.get(id);
+            let is_there = entry.is_some();
+            let is_written = self.budget.write(self.out, |out| match entry {
+                Some(entry) => reply_entry(out, entry),
+                None => {
+                    out.array(2);
+                    reply_id(out, id);
+                    out.null_array();
+                }
+            });
+            if !is_written {
+                break;
+            }
+            n += 1;
+            if is_there && is_replayed {
+                self.assign(id, self.group.pending(id).expect("it is pending").deliveries_after_next());
+            } else if is_there {
+                self.group.redeliver(id, self.now_ms);
+            }
+        }
+        self.out.array_at(mark, n);
+        n > 0 || ids.is_empty()
+    }
+
     fn reply(&mut self, id: StreamId, delivery: Option<(i64, u64)>) -> bool {
         let entry = self.log.get(id).expect("it is in the stream");
         self.reply_entry(entry, delivery)
@@ -709,46 +745,6 @@ impl<'s> Reading<'_, 's> {
         self.group.assign(id, Pending { owner, delivered_ms, deliveries });
         self.delivered.push(Delivered { id, deliveries, last_id: self.group.last_id });
     }
-}
-
-/// Shows a consumer what it has not acknowledged, as a further delivery.
-// Redis 7.0: neither time nor number of such deliveries is replayed.
-// False: there is no more room.
-#[expect(clippy::too_many_arguments, reason = "called once, with what its caller has at hand")]
-fn read_history(
-    out: &mut Reply,
-    log: &Log,
-    group: &mut Group,
-    owner: ConsumerId,
-    now_ms: i64,
-    after: StreamId,
-    count: usize,
-    budget: &mut Budget,
-) -> bool {
-    let from = after.next().expect("the greatest id means new entries");
-    let ids: Vec<StreamId> = group.by_id(owner).pending_from(from).take(count.min(budget.entries)).collect();
-    let (mark, mut n) = (out.mark(), 0);
-    for id in &ids {
-        let entry = log.get(*id);
-        let is_there = entry.is_some();
-        let is_written = budget.write(out, |out| match entry {
-            Some(entry) => reply_entry(out, entry),
-            None => {
-                out.array(2);
-                reply_id(out, *id);
-                out.null_array();
-            }
-        });
-        if !is_written {
-            break;
-        }
-        n += 1;
-        if is_there {
-            group.redeliver(*id, now_ms);
-        }
-    }
-    out.array_at(mark, n);
-    n > 0 || ids.is_empty()
 }
 
 pub static COMMANDS: &[Command] = &[XREAD, XREADGROUP];

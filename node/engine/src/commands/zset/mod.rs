@@ -441,7 +441,7 @@ pub const ZSCAN: Command = Command {
 };
 fn zscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<ZSet>(cx, "NOSCORES")? else { return Ok(()) };
-    let (mut found, budget) = (Vec::new(), cx.keys.budget());
+    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx.keys));
     let mut is_packed = false;
     let next = held::<ZSet>(cx.keys, cx.args[1])?.map_or(0, |set| {
         is_packed = set.encoding() == "listpack";
@@ -452,7 +452,7 @@ fn zscan(cx: &mut Cx) -> Result<(), Error> {
         })
     });
     budget.verdict()?;
-    scan::page_of_collection(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
+    layout.page(cx.out, next, if filter.is_bare { found.len() } else { found.len() * 2 });
     for (member, score) in found {
         cx.out.bulk(member);
         if filter.is_bare {

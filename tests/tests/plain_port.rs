@@ -1,0 +1,73 @@
+//! With `port-face plain`, the address of a former primary still shows one server.
+
+use tests::cluster_node::ClusterNode;
+use tests::{Client, Cluster, eventually};
+
+fn shard() -> Vec<ClusterNode> {
+    Cluster::new().replicas(2).args(&["--port-face", "plain", "--cluster-node-timeout", "10000"]).start()
+}
+
+fn fail_over(nodes: &[ClusterNode]) {
+    nodes[1].client().ok("CLUSTER FAILOVER");
+    eventually("the roles have changed", || nodes[0].server.info("role") == "slave");
+}
+
+#[test]
+fn subscribers_hear_each_event_once_before_and_after_a_failover() {
+    let nodes = shard();
+    let mut writer = nodes[0].client();
+    writer.ok("CONFIG SET notify-keyspace-events Ex");
+    let mut subscribers = Vec::from_iter(nodes.iter().map(ClusterNode::client));
+    for subscriber in &mut subscribers {
+        subscriber.ok("SUBSCRIBE __keyevent@0__:expired");
+    }
+    for key in ["before", "after", "last"] {
+        if key == "after" {
+            fail_over(&nodes);
+        }
+        writer.ok(&format!("SET {key} 1 PX 1"));
+        for subscriber in &mut subscribers {
+            assert_eq!(subscriber.receive_text(), format!("message __keyevent@0__:expired {key}"));
+        }
+    }
+}
+
+#[test]
+fn subscribers_of_all_nodes_are_counted() {
+    let nodes = shard();
+    let mut subscribers = Vec::from_iter(nodes.iter().map(ClusterNode::client));
+    for subscriber in &mut subscribers {
+        subscriber.ok("SUBSCRIBE news");
+        subscriber.ok("SSUBSCRIBE orders");
+    }
+    for node in &nodes {
+        assert_eq!(node.server.run("PUBSUB NUMSUB news"), "news 3");
+        assert_eq!(node.server.run("PUBSUB SHARDNUMSUB orders"), "orders 3");
+    }
+}
+
+#[test]
+fn flushall_drops_indexes() {
+    let nodes = shard();
+    for node in &nodes {
+        eventually("the last index is gone", || node.server.run("FT._LIST").is_empty());
+        node.client().ok("FT.CREATE books SCHEMA title TEXT");
+        node.client().ok("FLUSHALL");
+        assert_eq!(nodes[0].server.run("FT._LIST"), "");
+    }
+}
+
+#[test]
+fn sentinel_names_a_new_primary_only_after_its_event() {
+    let (nodes, port) = (shard(), tests::server::free_port());
+    nodes[0].client().ok(&format!("CONFIG SET sentinel-port {port}"));
+    let mut client = Client::connect(port).unwrap();
+    client.ok("HELLO 3");
+    client.ok("SUBSCRIBE +switch-master");
+    nodes[1].client().ok("CLUSTER FAILOVER");
+    let news = tests::wait_for("the new primary", || {
+        let reply = client.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+        reply.contains(&nodes[1].server.port.to_string()).then_some(reply)
+    });
+    assert!(news.contains("+switch-master"), "{news}");
+}
