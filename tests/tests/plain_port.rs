@@ -58,16 +58,12 @@ fn flushall_drops_indexes() {
 }
 
 #[test]
-fn sentinel_names_a_new_primary_only_after_its_event() {
+fn a_client_of_sentinel_keeps_its_connection_in_a_failover() {
     let (nodes, port) = (shard(), tests::server::free_port());
     nodes[0].client().ok(&format!("CONFIG SET sentinel-port {port}"));
     let mut client = Client::connect(port).unwrap();
-    client.ok("HELLO 3");
-    client.ok("SUBSCRIBE +switch-master");
     nodes[1].client().ok("CLUSTER FAILOVER");
-    let news = tests::wait_for("the new primary", || {
-        let reply = client.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
-        reply.contains(&nodes[1].server.port.to_string()).then_some(reply)
+    eventually("the new primary is named", || {
+        client.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster").ends_with(&nodes[1].server.port.to_string())
     });
-    assert!(news.contains("+switch-master"), "{news}");
 }

@@ -66,7 +66,7 @@ impl<E: Env> Worker<E> {
         if has_blocked || answer.tries == 0 && (!unrun.refusal.is_empty() || link.has_refused()) {
             (answer.since, answer.tries) = (now, 0);
         }
-        let was_silent = link.unserved_since.get().is_some_and(|since| now.since(since) >= LAST_ANSWERS);
+        let was_silent = now.since(link.active.get()) >= LAST_ANSWERS;
         if was_silent && answer.counts_subscribers() {
             // Unlike a refused connection, silence does not show that a node has no clients.
             answer.tries = 0;

@@ -263,6 +263,19 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn commands_wait_for_the_announcement_of_a_new_primary_for_a_second() {
+        let nodes =
+            vec![node(1, Role::Replica(NodeId([2; 20])), None), node(2, Role::Primary, Some((0, 16383)))];
+        let view = ClusterView::new(Epoch(2), nodes[0].id, nodes);
+        let state = state::SentinelState::new(crate::commands::table());
+        let waits_at = |ms| state.is_switching(&view, proto::Mono(0) + std::time::Duration::from_millis(ms));
+        *state.told() = of_one_shard(2, &[1]);
+        assert!(!waits_at(0));
+        *state.told() = of_one_shard(1, &[2]);
+        assert_eq!([5000, 5999, 6000].map(waits_at), [true, true, false]);
+    }
+
+    #[test]
     fn one_shard_is_listed_once() {
         let picture = of_one_shard(1, &[2, 3]);
         assert_eq!((picture.groups().count(), picture.own[0].watchers.sentinels.len()), (1, 2));
