@@ -16,7 +16,7 @@ use crate::shared::invalidate::{invalidate_own, remember};
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::{Plan, has_parts, wait_of};
-use engine::execute::session::ReplyMode;
+use engine::execute::session::{Multi, ReplyMode};
 use engine::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use engine::{Args, Error, Ran, Session, Spec};
 use proto::resp::encode_command;
@@ -74,6 +74,42 @@ pub fn stays_here(spec: &Spec) -> bool {
     matches!(spec.command.run, Handler::Host)
         && (spec.command.keys.is_empty() && !spec.has(flag::WHOLE_DB) || spec.has(flag::PUBSUB))
         && !SAME_ANYWHERE.contains(&&*spec.full_name)
+}
+
+/// Forgets the keys that a client watches at other nodes.
+pub(crate) fn end_remote_watch<E: Env>(connection: &Connection<E>) {
+    connection.routed().watching.take().iter().for_each(|link| link.close(End::Unrun));
+}
+
+/// Whether a command that runs here has the other shards delete keys, which a later WAIT is about.
+pub(crate) fn writes_at_all_shards(spec: &Spec, args: Args) -> bool {
+    spec.has(flag::WRITE) && ::search::variants::deletes_documents(&spec.full_name, args)
+}
+
+/// Whether a command that names no key may use the data all the same.
+pub(crate) fn needs_primary(spec: &Spec) -> bool {
+    spec.has(flag::SCRIPT | flag::WRITE)
+        && !spec.has(flag::SCATTERED)
+        && !matches!(spec.command.run, Handler::Host)
+}
+
+/// Why a transaction may not be sent to another node.
+pub(crate) fn why_it_cannot_leave<E: Env>(
+    session: &Session,
+    multi: &Multi,
+    connection: &Connection<E>,
+) -> Option<String> {
+    if !connection.routed().watching.borrow().iter().all(|link| link.key.fits(session)) {
+        return Some("the user, the database or the protocol has changed since WATCH".into());
+    }
+    if let Some((spec, _)) = multi.queue.iter().find(|(spec, _)| stays_here(spec)) {
+        return Some(format!(
+            "'{}' is about this connection or node, and the keys are another node's",
+            spec.full_name
+        ));
+    }
+    // Its rights may have changed since the commands were queued.
+    session.check_queue().err().map(|error| error.to_string())
 }
 
 /// Whether other nodes are asked first. The client's next command waits for the answer.

@@ -12,12 +12,13 @@ use crate::route::answer::{Seen, To};
 use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
 use crate::route::hold::{self, home};
 use crate::route::ids;
-use crate::route::link::End;
 use crate::route::on_copies::runs_on_copies;
-use crate::route::send::{is_of_one_owner, is_watch, must_run_alone, stays_here};
+use crate::route::send::{
+    end_remote_watch, is_of_one_owner, is_watch, must_run_alone, needs_primary, why_it_cannot_leave,
+    writes_at_all_shards,
+};
 use crate::shared::batch_state::BatchState;
 use engine::execute::away::{Join, Plan, is_for_all_nodes};
-use engine::execute::session::Multi;
 use engine::execute::transaction;
 use engine::regions::home::is_for_home;
 use engine::spec::{FlowCommand, Handler, flag};
@@ -228,17 +229,15 @@ impl<E: Env> Worker<E> {
         match way {
             Way::Here | Way::Home => {}
             // Links are for its user and its protocol, which may change.
-            Way::Alone => {
+            Way::Alone | Way::Unwatch => {
                 connection.routed().links.borrow_mut().clear();
-                if item.spec.is_some_and(|spec| writes_at_all_shards(spec, &batch.args(item))) {
+                if matches!(way, Way::Unwatch) {
+                    end_remote_watch(connection);
+                } else if item.spec.is_some_and(|spec| writes_at_all_shards(spec, &batch.args(item))) {
                     for primary in view.nodes.iter().filter(|node| node.serves_slots()) {
                         connection.routed().writes_at(view, primary.id);
                     }
                 }
-            }
-            Way::Unwatch => {
-                connection.routed().links.borrow_mut().clear();
-                end_remote_watch(connection);
             }
             Way::Named(spec, node) => {
                 self.send_to_named_node(connection, view, (spec, &batch.args(item), batch.raw(item)), node);
@@ -395,23 +394,6 @@ impl<E: Env> Worker<E> {
     }
 }
 
-/// Forgets the keys that a client watches at other nodes.
-fn end_remote_watch<E: Env>(connection: &Connection<E>) {
-    connection.routed().watching.take().iter().for_each(|link| link.close(End::Unrun));
-}
-
-/// Whether a command that runs here has the other shards delete keys, which a later WAIT is about.
-fn writes_at_all_shards(spec: &Spec, args: Args) -> bool {
-    spec.has(flag::WRITE) && ::search::variants::deletes_documents(&spec.full_name, args)
-}
-
-/// Whether a command that names no key may use the data all the same.
-fn needs_primary(spec: &Spec) -> bool {
-    spec.has(flag::SCRIPT | flag::WRITE)
-        && !spec.has(flag::SCATTERED)
-        && !matches!(spec.command.run, Handler::Host)
-}
-
 /// A transaction runs where its keys are, and where its client watches some.
 fn way_of_transaction<E: Env>(
     exec: &'static Spec,
@@ -438,11 +420,11 @@ fn way_of_transaction<E: Env>(
     };
     let is_of_all_nodes = |(spec, args): &&(&Spec, Vec<Vec<u8>>)| {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        connection.client.door == Door::Router
-            && !is_publish(spec)
-            && of_all_nodes(view, Door::Router, spec, &args) != Ok(None)
+        !is_publish(spec) && of_all_nodes(view, Door::Router, spec, &args) != Ok(None)
     };
-    if let Some((spec, _)) = keyless().find(is_of_all_nodes) {
+    if let Some((spec, _)) =
+        keyless().find(is_of_all_nodes).filter(|_| connection.client.door == Door::Router)
+    {
         return refused(format!("'{}' is for all nodes, so send it outside of MULTI", spec.full_name));
     }
     let to = match (&watching[..], slot) {
@@ -453,23 +435,4 @@ fn way_of_transaction<E: Env>(
         ([], _) => return Way::Alone,
     };
     why_it_cannot_leave(session, multi, connection).map_or(Way::Transaction(exec, to), refused)
-}
-
-/// Why a transaction may not be sent to another node.
-fn why_it_cannot_leave<E: Env>(
-    session: &Session,
-    multi: &Multi,
-    connection: &Connection<E>,
-) -> Option<String> {
-    if !connection.routed().watching.borrow().iter().all(|link| link.key.fits(session)) {
-        return Some("the user, the database or the protocol has changed since WATCH".into());
-    }
-    if let Some((spec, _)) = multi.queue.iter().find(|(spec, _)| stays_here(spec)) {
-        return Some(format!(
-            "'{}' is about this connection or node, and the keys are another node's",
-            spec.full_name
-        ));
-    }
-    // Its rights may have changed since the commands were queued.
-    session.check_queue().err().map(|error| error.to_string())
 }
