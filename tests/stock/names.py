@@ -179,6 +179,8 @@ def takes_rule(client: Client, rule: str) -> bool:
 
 
 def reply_topics(client: Client) -> Topics:
+    # Some fields show only after a slow command, which must not depend on the load of the machine.
+    ask(client, "CONFIG", "SET", "slowlog-log-slower-than", 0)
     for line in STREAM_WITH_ALL_PARTS:
         ask(client, *line.split())
     return {
@@ -399,6 +401,12 @@ KNOWN: tuple[Group, ...] = (
         VALKEY,
         ("options",),
         "CLIENT|KILL:CAPA CLIENT|KILL:NOT-CAPA CLIENT|LIST:CAPA CLIENT|LIST:NOT-CAPA",
+    ),
+    Group(
+        "Slow calls are not counted for each command",
+        REDIS,
+        ("INFO",),
+        "cmdstat_*.slowlog_count cmdstat_*.slowlog_time_ms_max cmdstat_*.slowlog_time_ms_sum",
     ),
     Group("What CLIENT CAPA has set is not shown", VALKEY, ("CLIENT INFO",), "capa"),
     Group("The worker of a client is not shown", REDIS, ("CLIENT INFO",), "io-thread"),
