@@ -23,6 +23,8 @@ impl<E: Env> Shared<E> {
     /// Gives the directives that are not read from the settings to what they limit.
     pub(crate) fn publish_limits(&self, config: &Config, settings: &NodeSettings) {
         self.clients.bytes_max.store(settings.clients_bytes_max, Ordering::Relaxed);
+        let is_per_shard = config.get("router-consistency") == "per-shard";
+        self.state.is_routed_per_shard.store(is_per_shard, Ordering::Relaxed);
         self.engine.search.set_defaults(crate::config::search::defaults(config));
         self.engine.keyspace.query_share().set_max(crate::memory::queries::bytes_max(config));
         let reserved = config.get("maxclients-reserved").parse().expect("checked when it was set");

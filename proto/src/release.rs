@@ -11,7 +11,7 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::BEST_COPY;
+    pub const CURRENT: FeatureLevel = FeatureLevel::ONE_SERVER;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
@@ -35,6 +35,9 @@ impl FeatureLevel {
     /// A failover compares stale copies too, `durability` changes while nodes run, and nodes log in by `cluster-secret`.
     #[doc(hidden)]
     pub const BEST_COPY: FeatureLevel = FeatureLevel(NonZeroU16::new(8).unwrap());
+    /// A router reads and writes several shards atomically, its blocked clients share a link, and it hears only of keys that it has read.
+    #[doc(hidden)]
+    pub const ONE_SERVER: FeatureLevel = FeatureLevel(NonZeroU16::new(9).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

@@ -135,6 +135,14 @@ fn a_transaction_that_holds_no_slots_is_noticed() {
 
 #[test]
 #[ignore = "a step of .ci/long"]
+fn pipelines_and_reads_that_ignore_other_shards_are_noticed() {
+    for rule in ["F16", "F17"] {
+        assert_ne!(assert_noticed(rule, "bank-", Plan::plain).bank_rounds, 0);
+    }
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
 fn a_decision_that_ends_with_its_node_is_noticed() {
     let coverage = assert_noticed("F12", "bank-", |seed| {
         let plan = Plan::plain(seed);

@@ -81,6 +81,8 @@ mod reserved_connections;
 mod rights;
 mod rolling_restart;
 mod router;
+mod router_links;
+mod router_order;
 mod search;
 mod search_in_cluster;
 mod seeds;

@@ -190,15 +190,11 @@ fn caches_of_clients_hear_of_changes_at_all_nodes() {
     let (mut reader, mut writer) = (cluster.client(), cluster.client());
     reader.ok("HELLO 3");
     reader.ok("CLIENT TRACKING ON");
-    let heard =
-        |node: &ClusterNode| node.client().text("CLIENT LIST").lines().any(|line| line.contains("flags=tB"));
-    wait_for("the other nodes", || cluster.nodes[1..].iter().all(heard).then_some(()));
+    // The router flushes its caches when it begins to hear the other primaries.
+    assert_eq!([reader.receive_text(), reader.receive_text()], ["invalidate (nil)"; 2]);
     for key in KEYS {
         writer.ok(&format!("SET {key} 1"));
-        // What was told before the other nodes were heard is told as all keys.
-        reader.send(&["GET", key]).expect("sent");
-        let is_value = |value: &Value| matches!(value, Value::Bulk(_));
-        while !is_value(&reader.receive().expect("an answer")) {}
+        reader.ok(&format!("GET {key}"));
         writer.ok(&format!("SET {key} 2"));
         let told = reader.receive().expect("a message");
         let Value::Push(parts) = &told else { panic!("{told:?}") };

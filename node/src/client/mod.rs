@@ -10,4 +10,5 @@ pub mod pause;
 pub mod pubsub;
 pub mod registry;
 pub(crate) mod reserve;
+pub(crate) mod shared_waits;
 pub mod tracking;

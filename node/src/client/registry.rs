@@ -91,6 +91,8 @@ pub struct Client {
     pub waits_away: AtomicBool,
     /// It is another node's router, which hears events and changes of keys for its clients. It is no subscriber of what they publish.
     pub is_listener: AtomicBool,
+    /// It may cache keys that a script has read at another node.
+    pub(crate) caches_scripts: AtomicBool,
     /// The home regions to which commands of it were sent, a bit for each.
     pub homes: AtomicU16,
 }
@@ -154,6 +156,7 @@ pub struct Clients {
     /// Path of the Unix socket, in the place of addresses of clients that came there.
     pub unix_path: OnceLock<Arc<str>>,
     all: Mutex<BTreeMap<u64, Arc<Client>>>,
+    pub(crate) shared_waits: super::shared_waits::SharedWaits,
     next: AtomicU64,
     /// The low bits of new ids in a cluster; 0: they have none.
     node_tag: AtomicU64,
@@ -315,6 +318,7 @@ impl Clients {
             has_hung_up: AtomicBool::new(false),
             waits_away: AtomicBool::new(false),
             is_listener: AtomicBool::new(false),
+            caches_scripts: AtomicBool::new(false),
             homes: AtomicU16::new(0),
             routed_bytes: AtomicUsize::new(0),
         });

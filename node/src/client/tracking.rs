@@ -10,6 +10,7 @@
 
 use super::registry::Client;
 use engine::execute::session::Tracking as Mode;
+use proto::NodeId;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,6 +21,18 @@ pub(crate) const PARTS: usize = 64;
 const PREFIX_BYTES: usize = 128;
 /// What a key takes beside its bytes: its place in the table, of which a third is empty, and an allocation.
 const KEY_BYTES: usize = 96;
+
+/// Added to an id in the table: it is that of a client of another node's router.
+pub(crate) const REMOTE: u64 = 1 << 63;
+
+/// The routers of other nodes that cache keys of this one (F19).
+#[derive(Default)]
+struct Routers {
+    /// The client that hears for each.
+    listeners: BTreeMap<NodeId, u64>,
+    /// By the id of a link: its router, and the client there that has it alone, or 0.
+    links: BTreeMap<u64, (NodeId, u64)>,
+}
 
 /// One client that tracks.
 pub struct Tracker {
@@ -42,6 +55,7 @@ pub struct Tracking {
     count: AtomicUsize,
     pub(crate) clients: RwLock<BTreeMap<u64, Arc<Tracker>>>,
     pub(crate) prefixes: RwLock<BTreeMap<Vec<u8>, BTreeSet<u64>>>,
+    routers: RwLock<Routers>,
     pub(crate) parts: [Mutex<Part>; PARTS],
     pub(crate) keys: AtomicUsize,
     items: AtomicUsize,
@@ -54,6 +68,7 @@ impl Default for Tracking {
             count: AtomicUsize::new(0),
             clients: RwLock::default(),
             prefixes: RwLock::default(),
+            routers: RwLock::default(),
             parts: std::array::from_fn(|_| Mutex::default()),
             keys: AtomicUsize::new(0),
             items: AtomicUsize::new(0),
@@ -82,6 +97,36 @@ impl Tracking {
     pub fn has_routed(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
             && read(&self.clients).values().any(|tracker| tracker.client.hears_all_nodes())
+    }
+    /// As [`Tracking::has_routed`], with BCAST or without.
+    pub(crate) fn has_routed_in_mode(&self, is_bcast: bool) -> bool {
+        read(&self.clients)
+            .values()
+            .any(|tracker| tracker.mode.is_bcast == is_bcast && tracker.client.hears_all_nodes())
+    }
+    pub(crate) fn add_listener(&self, router: NodeId, client: u64) {
+        // The greeting of a connection that was given up may run after that of the next one.
+        let mut routers = write(&self.routers);
+        let listener = routers.listeners.entry(router).or_default();
+        *listener = client.max(*listener);
+    }
+    pub(crate) fn add_link(&self, link: u64, router: NodeId, client: u64) {
+        write(&self.routers).links.insert(link, (router, client));
+    }
+    pub(crate) fn remove_link(&self, link: u64) {
+        write(&self.routers).links.remove(&link);
+    }
+    /// The ids under which a client's reads are remembered. None for a router that does not listen: it flushes its caches when it begins to.
+    pub(crate) fn readers(&self, client: u64) -> SmallVec<[u64; 2]> {
+        let routers = read(&self.routers);
+        let Some((router, remote)) = routers.links.get(&client) else {
+            return SmallVec::from_slice(&[client]);
+        };
+        match routers.listeners.get(router) {
+            None => SmallVec::new(),
+            Some(listener) if *remote == 0 => SmallVec::from_slice(&[*listener]),
+            Some(listener) => [*listener, remote | REMOTE].into(),
+        }
     }
     /// Clients that track, keys and clients in the table, prefixes.
     pub fn figures(&self) -> [usize; 4] {
@@ -133,6 +178,9 @@ impl Tracking {
     /// A client tracks no more, if it did. What stands in the table for it goes when the keys change.
     pub fn end(&self, client: u64) {
         let Some(tracker) = write(&self.clients).remove(&client) else { return };
+        if tracker.client.is_listener() {
+            write(&self.routers).listeners.retain(|_, listener| *listener != client);
+        }
         tracker.client.prefix_bytes.store(0, Ordering::Relaxed);
         self.count.fetch_sub(1, Ordering::Relaxed);
         let mut table = write(&self.prefixes);

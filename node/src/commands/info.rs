@@ -278,7 +278,7 @@ fn clients<E: Env>(i: &mut Info<'_, E>) {
     /// A client counts as active for so long after a command.
     const ACTIVE_MS: i64 = 512;
     let (mut connected, mut pubsub, mut active, mut watching) = (0usize, 0usize, 0usize, 0usize);
-    let (mut input_max, mut output_max, mut waiters) = (0, 0, Vec::new());
+    let (mut input_max, mut output_max, mut waiters) = (0, 0, i.shared.clients.shared_waits.all());
     i.shared.clients.look_at_all(|client| {
         connected += usize::from(!client.has(state::REPLICA));
         pubsub += usize::from(client.has(state::SUBSCRIBED));

@@ -1555,6 +1555,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Version of the snapshots that are written. 80 is that of Valkey 9.",
     ),
     cluster_wide(d(
+        "router-consistency",
+        Enum(&["strict", "per-shard"]),
+        "strict",
+        Any,
+        "With per-shard, pipelines keep their order and MSET, MGET and DEL are atomic only within each shard, as with twemproxy. That is faster.",
+    )),
+    cluster_wide(d(
         "router-gather-slots",
         Int(0, 512),
         "256",

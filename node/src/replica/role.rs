@@ -147,6 +147,9 @@ fn unblock_clients<E: Env>(shared: &Shared<E>) {
             shared.tell(client, ClientMessage::Demoted);
         }
     }
+    for waiter in shared.clients.shared_waits.all() {
+        shared.claim_shared_wait(waiter.session, ClientMessage::Demoted);
+    }
 }
 
 /// CONFIG GET shows the primary and CONFIG REWRITE keeps it.

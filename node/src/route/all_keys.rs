@@ -104,10 +104,10 @@ impl<E: Env> Worker<E> {
         let (session, table) = (answer.connection.session.borrow(), &self.shared.engine.table);
         let may_send =
             |name: &[u8]| table.resolve(&[name]).is_ok_and(|spec| session.check(spec, &[name]).is_ok());
+        let level = view.lowest_level_of_all();
         view.hints.is_empty()
-            && view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER)
-            && may_send(b"multi")
-            && may_send(b"exec")
+            && level >= Some(FeatureLevel::WHOLE_CLUSTER)
+            && (level >= Some(FeatureLevel::ONE_SERVER) || may_send(b"multi") && may_send(b"exec"))
     }
 
     async fn ask_each(

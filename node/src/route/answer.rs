@@ -4,6 +4,7 @@ use super::ask::{error_reply, is_nil};
 use super::join::{join, say_if_partial};
 use super::link::Link;
 use super::pages::{Next, Page};
+use super::pipeline::Pipeline;
 use crate::client::inbox::Past;
 use crate::env::Env;
 use crate::worker::Worker;
@@ -25,7 +26,7 @@ const MISSING_AT_FIRST: usize = 32;
 /// Bytes of a client's commands that are under way, and of the answers that they are expected to have. Choice: enough to fill a link.
 const WINDOW_BYTES: usize = 16 << 20;
 /// Bytes of answers that are kept for a client which does not read them. Further reads are asked again when it does.
-const UNREAD_BYTES_MAX: usize = 2 * WINDOW_BYTES;
+pub(super) const UNREAD_BYTES_MAX: usize = 2 * WINDOW_BYTES;
 /// In the place of a node's refusal: there was no room for the answer.
 pub(super) const NO_ROOM: &[u8] = b"no room";
 /// In the place of the answer of a [`To::Optional`] that gives none.
@@ -58,6 +59,11 @@ pub struct Routed<E: Env> {
     has_sent_here: Cell<bool>,
     /// Commands that were sent again and are on a link.
     pub(super) resent: Cell<usize>,
+    /// When the last of those was answered. The commands behind it have not waited for an owner until then.
+    pub(super) retry_succeeded: Cell<Mono>,
+    pub(crate) pipeline: Pipeline,
+    /// Where it is blocked beside other clients, with the ids of these waits.
+    pub(super) shared_waits: RefCell<Vec<(Rc<Link<E>>, i64)>>,
     /// Since nothing was missing, an owner has told it to try again. Each refusal ends a link, so it tries over links of its own.
     pub(super) is_held_up: Cell<bool>,
     /// All commands whose answers are missing are PUBLISH.
@@ -226,7 +232,10 @@ impl<E: Env> Answer<E> {
     /// cannot wait for one of its clients. No read is repeated behind a write of its client, or behind a later read that is answered.
     pub(super) fn lacks_room(&self, len: usize) -> bool {
         let routed = self.connection.routed();
-        routed.window.update(|window| (window + 1).min(WINDOW_BYTES / len.max(1)).clamp(1, MISSING_MAX));
+        if self.asker.is_some() {
+            return false;
+        }
+        routed.note_answers(1, len);
         let is_earlier = |first: &Unrun<E>| first.refusal == NO_ROOM && first.answer.number < self.number;
         !self.is_own
             && self.stand_in().is_none()
@@ -348,6 +357,9 @@ impl<E: Env> Default for Routed<E> {
             is_waiting: Cell::new(false),
             has_sent_here: Cell::new(false),
             resent: Cell::new(0),
+            retry_succeeded: Cell::default(),
+            pipeline: Pipeline::default(),
+            shared_waits: RefCell::default(),
             is_held_up: Cell::new(false),
             is_publishing: Cell::new(false),
             watching: RefCell::default(),
@@ -372,6 +384,19 @@ impl<E: Env> Routed<E> {
         let missing = self.missing.get();
         let is_full = missing >= self.window.get() || self.bytes.get() >= WINDOW_BYTES;
         missing > 0 && (is_alone || is_full || self.is_unsteady(seen))
+    }
+    /// How many commands it may have under way.
+    pub(crate) fn window(&self) -> usize {
+        self.window.get()
+    }
+    /// So many answers have come, with so many bytes in all.
+    pub(super) fn note_answers(&self, count: usize, bytes: usize) {
+        let fitting = WINDOW_BYTES * count / bytes.max(1);
+        self.window.update(|window| (window + count).min(fitting).clamp(1, MISSING_MAX));
+    }
+    /// Whether commands are under way beside the `unrun` that wait.
+    pub(super) fn has_others_than(&self, unrun: usize) -> bool {
+        self.missing.get() > unrun
     }
     /// Whether another of the `unrun` commands that wait may be sent again.
     pub(super) fn has_room_beside(&self, unrun: usize) -> bool {
@@ -546,6 +571,7 @@ impl<E: Env> Worker<E> {
     /// Sends clients what has been answered, and lets those go on that waited for it.
     pub(crate) fn send_answers(&self, answered: Vec<Rc<Connection<E>>>) {
         for connection in answered {
+            connection.uncork_if_due();
             connection.join_ready();
             if connection.flush(self.released()).is_err() {
                 connection.close(false);

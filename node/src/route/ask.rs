@@ -56,7 +56,8 @@ impl<E: Env> Worker<E> {
     /// Sends a command to the owner of a slot. It waits for an owner as a client's command does.
     pub(super) async fn ask_owner(self: &Rc<Self>, of: &Answer<E>, slot: Slot, command: &[u8]) -> Heard {
         let (mut answer, heard) = question(of, To::Slot(slot));
-        (answer.since, answer.tries, answer.is_own) = (self.shared.env.now().mono, 0, true);
+        (answer.since, answer.tries) = (self.shared.env.now().mono, 0);
+        answer.is_own = self.has_own_links(&of.connection) || self.shared.pause.holds_writes(answer.since);
         self.ask_on(answer, command);
         heard.await
     }

@@ -22,7 +22,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// For a move that was asked for to show in the topology.
 const DECISION: Duration = Duration::from_millis(500);
 /// A key that is used with ever new ones, as that of a common rate limit, must not draw them all to its shard.
-const GROUP_SLOTS_MAX: usize = 32;
+pub(super) const GROUP_SLOTS_MAX: usize = 32;
 /// Sets of slots that are counted. When there are more, counting begins anew.
 const COUNTED_MAX: usize = 4096;
 /// How the ids of these migrations begin. Those of operators are drawn whole.
@@ -84,15 +84,16 @@ impl Gathering {
     }
 }
 
+/// `cluster-slots-together` and `router-gather-slots`
+pub(super) fn groups_and_limit<E: Env>(shared: &Shared<E>) -> (Vec<SlotGroup>, usize) {
+    let config = shared.config();
+    let groups = slot_groups::parse(config.get(slot_groups::DIRECTIVE)).unwrap_or_default();
+    (groups, config.get("router-gather-slots").parse().unwrap_or(0))
+}
+
 /// Asks the voters for the moves. False: the slots stay where they are.
 fn gather<E: Env>(shared: &Shared<E>, slots: &SlotGroup, bytes: &[(NodeId, usize)]) -> bool {
-    let (known, slots_max) = {
-        let config = shared.config();
-        (
-            slot_groups::parse(config.get(slot_groups::DIRECTIVE)),
-            config.get("router-gather-slots").parse().unwrap_or(0),
-        )
-    };
+    let (known, slots_max) = groups_and_limit(shared);
     let Some(view) = shared.view.load_full().filter(|view| view.is_ok && view.hints.is_empty()) else {
         return false;
     };
@@ -100,7 +101,7 @@ fn gather<E: Env>(shared: &Shared<E>, slots: &SlotGroup, bytes: &[(NodeId, usize
     if view.lowest_level_of_all() < Some(FeatureLevel::BEST_COPY) {
         return false;
     }
-    let Some(plan) = Plan::of(&view, known.unwrap_or_default(), slots, bytes, slots_max) else {
+    let Some(plan) = Plan::of(&view, known, slots, bytes, slots_max) else {
         return false;
     };
     let group = slot_groups::to_text(&plan.groups[plan.groups.len() - 1..]);

@@ -88,6 +88,8 @@ impl<E: Env> Worker<E> {
         }
         unrun.answer.tries += 1;
         let routed = connection.routed();
+        // It may go elsewhere, or in parts.
+        routed.pipeline.node.set(None);
         let mut waiting = routed.unrun.borrow_mut();
         let place = waiting.partition_point(|other| other.answer.number <= unrun.answer.number);
         waiting.insert(place, unrun);
@@ -122,9 +124,32 @@ impl<E: Env> Worker<E> {
         self.send_answers(answered);
     }
 
+    /// Sends the commands again that have only waited for the answers which these clients have just got.
+    pub(super) fn resend_behind(self: &Rc<Self>, answered: &mut Vec<Rc<Connection<E>>>) {
+        if !self.router.retries.is_running.get() || !self.is_strict() {
+            return;
+        }
+        let Some(view) = self.shared.view.load_full() else { return };
+        for connection in answered.clone() {
+            self.send_again(&connection, &view, 0, answered);
+        }
+        self.flush_links_soon();
+    }
+
+    /// Whether a command goes whole over a shared link to the owner of its slot, so that others may go there with it.
+    fn can_be_pipelined(&self, view: &ClusterView, unrun: &Unrun<E>) -> bool {
+        let is_whole = |(spec, args): &(&Spec, Vec<Vec<u8>>)| {
+            let args = Vec::from_iter(args.iter().map(Vec::as_slice));
+            matches!(Plan::of(view, spec, &args), Plan::At(_)) && !moves_by_keys(view, spec, &args)
+        };
+        !unrun.answer.connection.routed().is_held_up.get()
+            && self.commands_of(&unrun.bytes).iter().all(is_whole)
+    }
+
     /// Sends the commands of a client again, up to the first that has to wait.
     ///
     /// F2: they go by one view, when those that were sent again before have come back. One of these may be at a former owner.
+    /// F16: they go to one node at a time.
     fn send_again(
         self: &Rc<Self>,
         connection: &Rc<Connection<E>>,
@@ -135,6 +160,8 @@ impl<E: Env> Worker<E> {
         let now = self.shared.env.now().mono;
         let hold = Duration::from_millis(self.shared.settings().router_hold_ms);
         let (has_resent, mut is_owner_asked) = (connection.routed().resent.get() > 0, false);
+        // The node that has all commands which are under way, if more may follow them.
+        let mut open_node = None;
         loop {
             let mut waiting = connection.routed().unrun.borrow_mut();
             let Some(first) = waiting.first_mut() else { return };
@@ -142,6 +169,16 @@ impl<E: Env> Worker<E> {
             if has_resent && first.answer.asker.is_none() {
                 return;
             }
+            if self.is_strict() && first.answer.asker.is_none() && first.answer.part.is_none() {
+                let node = target(view, first.answer.to, b"").filter(|_| self.can_be_pipelined(view, first));
+                if connection.routed().has_others_than(waiting.len()) && (node.is_none() || node != open_node)
+                {
+                    return;
+                }
+                open_node = node;
+            }
+            let first = &mut waiting[0];
+            first.answer.since = first.answer.since.max(connection.routed().retry_succeeded.get());
             if is_owner_asked && first.refusal.starts_with(b"-ASK ") {
                 // The owner may send an earlier command after its key too, which this one must not overtake.
                 first.refusal.clear();
@@ -259,12 +296,17 @@ impl<E: Env> Worker<E> {
     }
 }
 
+/// Whether one of a command's slots moves key by key.
+pub(crate) fn moves_by_keys(view: &ClusterView, spec: &Spec, args: Args) -> bool {
+    !view.hints.is_empty()
+        && spec.slots(args).unwrap_or_default().iter().any(|slot| view.hint(*slot).is_some())
+}
+
 /// `None`: the command still goes to one node, whole.
 fn new_plan(view: &ClusterView, spec: &Spec, args: Args, refusal: &[u8]) -> Option<Plan> {
-    let moves_by_keys = || spec.slots(args).unwrap_or_default().iter().any(|slot| view.hint(*slot).is_some());
     match Plan::of(view, spec, args) {
         // Some of its keys may be at the new owner already.
-        Plan::At(_) if refusal.starts_with(b"-TRYAGAIN ") && moves_by_keys() => {
+        Plan::At(_) if refusal.starts_with(b"-TRYAGAIN ") && moves_by_keys(view, spec, args) => {
             by_key(spec, args).filter(|plan| matches!(plan, Plan::Parts(parts, _) if parts.len() > 1))
         }
         Plan::Here | Plan::At(_) | Plan::Everywhere(_) | Plan::Pages(_) => None,

@@ -230,9 +230,9 @@ impl<'a, E: Env> Holding<'a, E> {
         self.confirm().await?;
         let _commit = self.worker.shared.state.commits.begin().ok_or(Stop::Again(Vec::new()))?;
         self.links.iter().for_each(|link| link.is_committing.set(true));
-        writers
-            .iter()
-            .for_each(|at| self.across.answer.connection.routed().writes_at(view, self.links[*at].key.node));
+        for at in writers.iter().filter(|_| !self.across.is_of_group) {
+            self.across.answer.connection.routed().writes_at(view, self.links[*at].key.node);
+        }
         let mut replies = vec![Vec::new(); self.links.len()];
         let first = Vec::from_iter((0..self.links.len()).filter(|at| !prepared.contains(at)));
         let asked =

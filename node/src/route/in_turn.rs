@@ -9,6 +9,7 @@ use super::answer::{Answer, Heard};
 use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
 use super::hold::{LOOK, target};
 use super::join::join;
+use super::link::WAITS;
 use super::on_copies::encoded;
 use super::transaction::Across;
 use crate::env::Env;
@@ -197,7 +198,8 @@ impl<E: Env> Worker<E> {
                 left = Some(left.map_or(PAUSE, |left| left.min(PAUSE)));
                 continue;
             };
-            let link = self.link(connection, node, true);
+            let client = if self.can_share_wait(&view, answer, node) { WAITS } else { connection.id };
+            let link = self.router.links.of(self, connection, node, client);
             asked.push(Box::pin(self.ask_link(answer, &link, command, 1)));
             links.push(link);
         }
@@ -214,7 +216,10 @@ impl<E: Env> Worker<E> {
             () = connection.routed().wait_ends.notified() => None,
             () = tokio::time::sleep(left.unwrap_or(Duration::MAX).min(Duration::from_secs(3600))) => None,
         };
-        links.iter().filter(|link| !link.is_idle()).for_each(|link| self.release(answer, link));
+        for link in links.iter().filter(|link| link.key.client != WAITS && !link.is_idle()) {
+            self.release(answer, link);
+        }
+        self.end_shared_waits(connection);
         self.router.links.flush();
         match heard? {
             Heard::Reply(reply) if is_nil(&reply) => None,

@@ -96,8 +96,12 @@ fn least(answers: &[Vec<u8>], out: &mut Reply) {
 
 /// What stands in a list, as it came.
 pub(super) fn elements(answer: &[u8]) -> Vec<&[u8]> {
-    let Some(header) = memchr::memchr(b'\n', answer) else { return Vec::new() };
-    let (mut rest, mut found, mut end) = (&answer[header + 1..], Vec::new(), ReplyEnd::default());
+    memchr::memchr(b'\n', answer).map_or(Vec::new(), |header| values(&answer[header + 1..]))
+}
+
+/// Splits replies that follow each other.
+pub(super) fn values(mut rest: &[u8]) -> Vec<&[u8]> {
+    let (mut found, mut end) = (Vec::new(), ReplyEnd::default());
     while let Ok(Some(len)) = end.find(rest) {
         let (element, others) = rest.split_at(len);
         found.push(element);

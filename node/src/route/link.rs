@@ -12,15 +12,17 @@ use crate::peer::{self, LinkEnd, Target, older};
 use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
+use crate::worker::wait::FAREWELL;
 use engine::Session;
 use engine::acl::DEFAULT;
 use proto::resp::{DecodeError, Refusal, ReplyEnd, Value, encode_command};
 use proto::{Mono, NodeId};
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -41,13 +43,13 @@ pub struct Key {
     pub rules: Vec<Vec<u8>>,
     pub is_resp3: bool,
     pub db: u16,
-    /// The only client; 0 or [`OPTIONAL`]: there are many.
+    /// The only client; 0, [`OPTIONAL`] and the like: there are many.
     pub client: u64,
 }
 
 impl Key {
     pub(super) fn is_shared(&self) -> bool {
-        [0, OPTIONAL].contains(&self.client)
+        is_shared(self.client)
     }
     /// Whether they differ in the client alone.
     pub(super) fn is_like(&self, other: &Key) -> bool {
@@ -63,14 +65,27 @@ impl Key {
 
 /// In the place of a client: the link carries what the node need not answer, so it is given up early.
 pub const OPTIONAL: u64 = u64::MAX;
+/// The same for commands that wait for keys ([`super::waits`]), and for clients that cache what they read ([`super::tracking`]).
+pub(super) const WAITS: u64 = OPTIONAL - 1;
+pub(super) const CACHING: u64 = OPTIONAL - 2;
 /// Added to a client: its second link to a node, for a transaction of the router's own making while it watches keys over the first.
 pub const ASIDE: u64 = 1 << 62;
+
+pub(super) fn is_shared(client: u64) -> bool {
+    [0, OPTIONAL, WAITS, CACHING].contains(&client)
+}
 
 /// See the module's head.
 pub struct Link<E: Env> {
     pub key: Key,
+    /// Which runs it.
+    pub(super) worker: RefCell<Weak<Worker<E>>>,
     stream: RefCell<Option<E::Stream>>,
     unanswered: RefCell<Unanswered<Answer<E>>>,
+    /// Commands that are blocked at the node, by the ids that it has given them.
+    pub(super) waits: RefCell<BTreeMap<i64, Unrun<E>>>,
+    /// The replies so far to commands of which all count.
+    kept: RefCell<Vec<u8>>,
     input: RefCell<Vec<u8>>,
     reply_end: Cell<ReplyEnd>,
     /// The node has refused a command: it runs none of those behind it.
@@ -88,8 +103,16 @@ pub struct Link<E: Env> {
     pub is_committing: Cell<bool>,
     /// The node is of a release that marks no refusals.
     is_of_older_node: Cell<bool>,
+    /// The node ends it after ASK too (F16).
+    pub(super) is_ordered: Cell<bool>,
     /// The node knows whose it is, so that it can heed NOLOOP.
     pub(super) is_named: Cell<bool>,
+    /// Its client has sent CLIENT NO-TOUCH ON.
+    pub(super) is_no_touch: Cell<bool>,
+    /// The node tells this router when a key changes that was read over this link.
+    pub(super) is_tracked: Cell<bool>,
+    /// Its client's transaction has ended, so another client may take it.
+    pub(super) is_left: Cell<bool>,
     /// When bytes last came, or it had nothing to wait for.
     pub(super) active: Cell<Mono>,
     has_traffic: Cell<bool>,
@@ -110,8 +133,11 @@ impl<E: Env> Link<E> {
     pub fn new(key: Key, now: Mono) -> Rc<Link<E>> {
         Rc::new(Link {
             key,
+            worker: RefCell::default(),
             stream: RefCell::new(None),
             unanswered: RefCell::default(),
+            waits: RefCell::default(),
+            kept: RefCell::default(),
             input: RefCell::default(),
             reply_end: Cell::default(),
             has_refused: Cell::new(false),
@@ -122,7 +148,11 @@ impl<E: Env> Link<E> {
             is_watching: Cell::new(false),
             is_committing: Cell::new(false),
             is_of_older_node: Cell::new(false),
+            is_ordered: Cell::new(false),
             is_named: Cell::new(false),
+            is_no_touch: Cell::new(false),
+            is_tracked: Cell::new(false),
+            is_left: Cell::new(false),
             active: Cell::new(now),
             has_traffic: Cell::new(false),
         })
@@ -133,8 +163,18 @@ impl<E: Env> Link<E> {
         answer.count_resent(1);
         self.unanswered.borrow_mut().push(bytes, replies, answer);
     }
+    /// The answer to what was added last is all its replies. If they have more bytes than this, it is only the last one.
+    pub(super) fn keep_all_replies(&self, bytes_max: usize) {
+        if let Some(sent) = self.unanswered.borrow_mut().last() {
+            sent.kept_bytes_max = bytes_max;
+        }
+    }
     pub fn is_idle(&self) -> bool {
-        self.unanswered.borrow().is_empty()
+        !self.has_queue() && self.waits.borrow().is_empty()
+    }
+    /// Whether a new command would wait for others.
+    pub(super) fn has_queue(&self) -> bool {
+        !self.unanswered.borrow().is_empty()
     }
     pub fn is_open(&self) -> bool {
         self.stream.borrow().is_some()
@@ -162,13 +202,18 @@ impl<E: Env> Link<E> {
     }
     pub(super) fn waits_for_keys(&self) -> bool {
         let mut unanswered = self.unanswered.borrow_mut();
-        unanswered
-            .front()
-            .is_some_and(|sent| sent.answer.connection.client.waits_away.load(Ordering::Relaxed))
+        self.key.client == WAITS
+            || !self.key.is_shared()
+                && unanswered
+                    .front()
+                    .is_some_and(|sent| sent.answer.connection.client.waits_away.load(Ordering::Relaxed))
     }
     /// It is one client's, and nothing of that client is left on it or at its node.
     pub(super) fn is_spare(&self) -> bool {
-        let is_used = self.is_watching.get() || self.is_committing.get() || self.is_named.get();
+        let is_used = self.is_watching.get()
+            || self.is_committing.get()
+            || self.is_named.get()
+            || self.is_tracked.get();
         !self.key.is_shared() && self.is_open() && self.is_idle() && !is_used && !self.has_ended()
     }
     /// Goes on over the connection of a spare link, which ends.
@@ -216,12 +261,11 @@ impl<E: Env> Link<E> {
 
     /// Carries commands until it ends.
     pub async fn run(self: Rc<Self>, worker: Rc<Worker<E>>) {
+        self.worker.replace(Rc::downgrade(&worker));
         let open = async {
             match self.stream.take() {
                 Some(stream) => Ok(Ok((stream, !self.is_of_older_node.get()))),
-                None => {
-                    tokio::time::timeout(OPEN, open(&worker.shared, &self.key, self.is_named.get())).await
-                }
+                None => tokio::time::timeout(OPEN, open(&worker.shared, &self)).await,
             }
         };
         let end = tokio::select! {
@@ -315,12 +359,13 @@ impl<E: Env> Link<E> {
         }
         make_room(&mut input);
         *self.input.borrow_mut() = input;
+        worker.resend_behind(&mut answered);
         worker.send_answers(answered);
         Ok(())
     }
 
     /// The error with which the node says that a command did not run. A node of an older release says so by the text alone.
-    fn refusal<'a>(&self, reply: &'a [u8]) -> Option<(Vec<u8>, &'a [u8])> {
+    pub(super) fn refusal<'a>(&self, reply: &'a [u8]) -> Option<(Vec<u8>, &'a [u8])> {
         if self.is_of_older_node.get() {
             let is_refusal = Refusal::of_reply(reply).is_some_and(Refusal::is_of_cluster);
             return is_refusal.then(|| (reply.to_vec(), &[][..]));
@@ -333,10 +378,13 @@ impl<E: Env> Link<E> {
     fn take_reply(
         self: &Rc<Self>,
         worker: &Rc<Worker<E>>,
-        reply: Cow<[u8]>,
+        mut reply: Cow<[u8]>,
         answered: &mut Vec<Rc<Connection<E>>>,
     ) {
         self.unserved_since.set(None);
+        if self.key.client == WAITS && reply.starts_with(b">") {
+            return worker.take_news_of_wait(self, &reply, answered);
+        }
         if let Some((refusal, command)) = self.refusal(&reply) {
             return self.take_refusal(worker, &refusal, command);
         }
@@ -344,6 +392,15 @@ impl<E: Env> Link<E> {
             let mut unanswered = self.unanswered.borrow_mut();
             let Some(sent) = unanswered.front() else { return };
             sent.seen += 1;
+            if sent.kept_bytes_max > 0 {
+                let mut kept = self.kept.borrow_mut();
+                kept.extend_from_slice(&reply);
+                if kept.len() > sent.kept_bytes_max {
+                    (*kept, sent.kept_bytes_max) = (Vec::new(), 0);
+                } else if sent.seen == sent.replies {
+                    reply = std::mem::take(&mut *kept).into();
+                }
+            }
             if sent.seen < sent.replies {
                 if reply.starts_with(b"-") && sent.error.is_none() {
                     sent.error = Some((*reply).into());
@@ -357,6 +414,9 @@ impl<E: Env> Link<E> {
         }
         let answer = self.unanswered.borrow_mut().pop(|answer, _, _| answer).expect("just seen");
         answer.count_resent(-1);
+        if answer.tries > 0 && answer.asker.is_none() {
+            answer.connection.routed().retry_succeeded.set(worker.shared.env.now().mono);
+        }
         if answer.is_watch
             && *reply == *b"+OK\r\n"
             && !answer.connection.is_closed()
@@ -376,8 +436,12 @@ impl<E: Env> Link<E> {
 
     /// `command`: what is to be sent in the place of the refused one, if anything.
     fn take_refusal(&self, worker: &Rc<Worker<E>>, refusal: &[u8], command: &[u8]) {
-        // These are about one key or one script, and say the same for all commands that use it.
-        let goes_on = refusal.starts_with(b"-ASK ") || refusal.starts_with(b"-NOSCRIPT ");
+        let goes_on = match self.key.client {
+            WAITS => !refusal[1..].starts_with(FAREWELL.as_bytes()),
+            _ if self.is_ordered.get() => false,
+            // These are about one key or one script, and say the same for all commands that use it.
+            _ => refusal.starts_with(b"-ASK ") || refusal.starts_with(b"-NOSCRIPT "),
+        };
         self.has_refused.set(self.has_refused.get() || !goes_on);
         let Some(mut unrun) = self.pop_unrun(refusal) else { return };
         if refusal.starts_with(b"-TRYAGAIN ") {
@@ -439,7 +503,8 @@ impl From<io::Error> for Refused {
 pub const NAME: &str = "router:";
 
 /// Opens a link, which is its user's from then on. Says whether the node marks its refusals.
-async fn open<E: Env>(shared: &Shared<E>, key: &Key, is_named: bool) -> Result<(E::Stream, bool), Refused> {
+async fn open<E: Env>(shared: &Shared<E>, link: &Link<E>) -> Result<(E::Stream, bool), Refused> {
+    let (key, is_named) = (&link.key, link.is_named.get());
     let words = |line: &str| -> Vec<Vec<u8>> { line.split(' ').map(Vec::from).collect() };
     let me = shared.view.load().as_ref().map(|view| view.myself).filter(|_| is_named);
     let protocol = if key.is_resp3 { b"3" } else { b"2" };
@@ -447,10 +512,16 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key, is_named: bool) -> Result<(
         let route = [&words("CLUSTER ROUTE")[..], &[key.user.clone(), protocol.to_vec()], rules].concat();
         let name =
             me.map(|me| Greeting::Wish(words(&format!("CLIENT SETNAME {NAME}{me}:{}", key.client & !ASIDE))));
+        let no_touch = link.is_no_touch.get().then(|| Greeting::Wish(words("CLIENT NO-TOUCH ON")));
         let select = (key.db != 0).then(|| Greeting::Need(words(&format!("SELECT {}", key.db))));
+        let order = link.is_ordered.get().then(|| Greeting::Need(words("CLUSTER HOP ORDERED")));
+        let share = (key.client == WAITS).then(|| Greeting::Need(words("CLUSTER HOP SHARE")));
         let mark = Greeting::Wish(words("CLUSTER HOP MARK"));
         let greeting: Vec<_> =
-            [name, Some(Greeting::Need(route)), select, Some(mark)].into_iter().flatten().collect();
+            [name, no_touch, Some(Greeting::Need(route)), select, order, share, Some(mark)]
+                .into_iter()
+                .flatten()
+                .collect();
         // Nothing comes that was not asked for.
         let opened = greet(shared, key.node, &greeting).await?;
         shared.env.probe_when_silent(&opened.stream, Duration::from_millis(shared.settings().router_hold_ms));
@@ -460,6 +531,10 @@ async fn open<E: Env>(shared: &Shared<E>, key: &Key, is_named: bool) -> Result<(
         Err(Refused::Denied(reply)) if older::lacks_route_rules(shared.lowest_level([key.node]), &reply) => {
             tracing::warn!(node = %key.node, "An older node runs the scripts of this node's clients with its own ACL rules alone");
             open(&[]).await
+        }
+        // The node was downgraded, which its next message on the bus will show.
+        Err(Refused::Denied(reply)) if reply == b"-ERR syntax error\r\n" => {
+            Err(Refused::Io(io::ErrorKind::Unsupported.into()))
         }
         opened => opened,
     }

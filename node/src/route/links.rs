@@ -8,7 +8,7 @@ use crate::shared::Shared;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use proto::view::Health;
-use proto::{ClusterView, Mono, NodeId};
+use proto::{ClusterView, FeatureLevel, Mono, NodeId};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -43,6 +43,18 @@ impl<E: Env> Links<E> {
         node: NodeId,
         client: u64,
     ) -> Rc<Link<E>> {
+        let link = self.find_or_open(worker, connection, node, client);
+        link.is_left.set(false);
+        link
+    }
+
+    fn find_or_open(
+        &self,
+        worker: &Rc<Worker<E>>,
+        connection: &Connection<E>,
+        node: NodeId,
+        client: u64,
+    ) -> Rc<Link<E>> {
         let routed = connection.routed();
         let is_it =
             |link: &&Rc<Link<E>>| link.key.node == node && link.key.client == client && !link.has_ended();
@@ -57,9 +69,16 @@ impl<E: Env> Links<E> {
         }
         let key = super::key(&worker.shared.engine.table, &connection.session.borrow(), node, client);
         let is_named = !key.is_shared() && worker.has_own_links(connection);
-        let fits = |l: &&Rc<Link<E>>| l.key == key && !l.has_ended() && (l.is_named.get() || !is_named);
+        let is_no_touch = is_named && connection.session.borrow().is_no_touch;
+        let fits = |l: &&Rc<Link<E>>| {
+            l.key == key
+                && !l.has_ended()
+                && (l.is_named.get() || !is_named)
+                && l.is_no_touch.get() == is_no_touch
+        };
         let found = self.all.borrow().iter().find(fits).cloned();
         let link = found.unwrap_or_else(|| self.open(worker, key, is_named));
+        link.is_no_touch.set(is_no_touch);
         let mut links = routed.links.borrow_mut();
         links.retain(|link| !link.has_ended());
         links.push(link.clone());
@@ -70,11 +89,12 @@ impl<E: Env> Links<E> {
     fn open(&self, worker: &Rc<Worker<E>>, key: Key, is_named: bool) -> Rc<Link<E>> {
         let link = Link::new(key, worker.shared.env.now().mono);
         link.is_named.set(is_named);
+        link.is_ordered.set(can_be_ordered(&link, worker.shared.lowest_level([link.key.node])));
         let is_free = |other: &&Rc<Link<E>>| {
             let client = || worker.connection(other.key.client & !ASIDE);
             other.is_spare()
                 && other.key.is_like(&link.key)
-                && client().is_none_or(|client| !client.routed().is_awaiting())
+                && (other.is_left.get() || client().is_none_or(|client| !client.routed().is_awaiting()))
         };
         if !is_named
             && !link.key.is_shared()
@@ -130,11 +150,23 @@ impl<E: Env> Links<E> {
                 link.close(End::Unknown);
             }
             let idle_max = if link.key.is_shared() { SHARED_IDLE } else { OWN_IDLE };
-            if link.is_idle() && now.since(link.used.get()) > idle_max && !link.is_watching.get() {
+            // It was opened before the level of its node was known.
+            let is_outdated = link.key.is_shared()
+                && !link.is_ordered.get()
+                && can_be_ordered(link, view.lowest_level([link.key.node]));
+            if link.is_idle()
+                && (is_outdated || now.since(link.used.get()) > idle_max)
+                && !link.is_watching.get()
+            {
                 link.close(End::Unrun);
             }
         }
     }
+}
+
+/// Whether a link carries pipelines, and its node knows CLUSTER HOP ORDERED.
+fn can_be_ordered<E: Env>(link: &Link<E>, level: Option<FeatureLevel>) -> bool {
+    (link.key.is_shared() || link.is_named.get()) && level >= Some(FeatureLevel::ONE_SERVER)
 }
 
 /// How long a link may still wait for answers, by what the cluster says of its node. `None`: it says nothing against the node.

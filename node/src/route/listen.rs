@@ -12,7 +12,7 @@ use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
-use crate::shared::invalidate::{invalidate_all_routed, invalidate_routed};
+use crate::shared::invalidate::{Trackers, invalidate_all_routed, invalidate_routed};
 use engine::ChangedKey;
 use proto::resp::Value;
 use proto::view::Health;
@@ -35,7 +35,7 @@ const JOIN: &[&[u8]] = &[b"CLUSTER", b"SUBSCRIBERS", b"JOIN"];
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum News {
     Events,
-    Changes,
+    Changes(Trackers),
 }
 
 /// The connections. The first worker has them.
@@ -44,6 +44,8 @@ pub struct Listeners {
     tasks: RefCell<BTreeMap<(NodeId, News), JoinHandle<()>>>,
     /// Nodes that are asked for their events, and have neither answered nor failed to.
     awaited: Rc<RefCell<BTreeSet<NodeId>>>,
+    /// At the last renewal.
+    view: RefCell<Option<Arc<ClusterView>>>,
 }
 
 impl Listeners {
@@ -51,17 +53,33 @@ impl Listeners {
     pub(crate) fn renew<E: Env>(&self, shared: &Arc<Shared<E>>, view: &ClusterView) {
         let hearing = &shared.state.hearing;
         let wants_events = hearing.is_wanted(shared.env.now().mono, shared.pubsub.has_event_listeners());
+        let [has_readers, has_broadcast] =
+            [false, true].map(|is_bcast| shared.tracking.has_routed_in_mode(is_bcast));
+        let now = shared.view.load_full();
+        if let Some((before, now)) = self.view.replace(now.clone()).zip(now)
+            && has_readers
+            && before.epoch != now.epoch
+        {
+            spawn_local(super::tracking::invalidate_moved(shared.clone(), before, now));
+        }
         let is_wanted = |&(id, news): &(NodeId, News)| {
             // An older replica would repeat the events of its primary.
             let is_heard =
                 serves_slots(view, id) || view.lowest_level([id]) >= Some(FeatureLevel::WHOLE_CLUSTER);
+            let tracks_reads = view.lowest_level([id]) >= Some(FeatureLevel::ONE_SERVER);
             let has_clients = match news {
                 News::Events => wants_events,
-                News::Changes => shared.tracking.has_routed(),
+                News::Changes(Trackers::Readers) => has_readers && tracks_reads,
+                News::Changes(Trackers::Broadcast) => has_broadcast && tracks_reads,
+                News::Changes(_) => (has_readers || has_broadcast) && !tracks_reads,
             };
             has_clients && is_heard && id != view.myself
         };
-        let all = view.nodes.iter().flat_map(|node| [(node.id, News::Events), (node.id, News::Changes)]);
+        let changes = [Trackers::Readers, Trackers::Broadcast, Trackers::All].map(News::Changes);
+        let all = view
+            .nodes
+            .iter()
+            .flat_map(|node| changes.into_iter().chain([News::Events]).map(|news| (node.id, news)));
         let wanted: BTreeSet<(NodeId, News)> = all.filter(is_wanted).collect();
         let mut tasks = self.tasks.borrow_mut();
         tasks.extract_if(.., |key, _| !wanted.contains(key)).for_each(|(_, task)| task.abort());
@@ -102,7 +120,7 @@ async fn listen<E: Env>(
         if let Ok(Ok(Opened { stream, input, .. })) = opened {
             gap.is_open = !was_awaited && (gap.is_open || is_owner());
             gap.end();
-            let was_owner = hear(&shared, stream, input, is_owner).await;
+            let was_owner = hear(&shared, news, stream, input, is_owner).await;
             if was_owner {
                 tell_of_gap(&shared, node, news);
             }
@@ -143,7 +161,7 @@ fn tell_of_gap<E: Env>(shared: &Shared<E>, node: NodeId, news: News) {
         News::Events => shared.disconnect_subscribers(node, |client, space, name| {
             client.hears_all_nodes() && is_about_events(space, name)
         }),
-        News::Changes => invalidate_all_routed(shared),
+        News::Changes(whom) => invalidate_all_routed(shared, whom),
     }
 }
 
@@ -160,19 +178,24 @@ async fn begin<E: Env>(
     let words = |line: &str| line.split(' ').map(Vec::from).collect();
     let wish = match news {
         News::Events => "PSUBSCRIBE __*key*@*__:*",
-        News::Changes => "CLIENT TRACKING ON BCAST",
+        News::Changes(Trackers::Readers) => "CLIENT TRACKING ON",
+        News::Changes(_) => "CLIENT TRACKING ON BCAST",
     };
-    let greeting = [
+    let mut greeting = vec![
         Greeting::Need(words("HELLO 3")),
         Greeting::Wish(JOIN.iter().map(|word| word.to_vec()).collect()),
         Greeting::Need(words(wish)),
     ];
+    if let (News::Changes(Trackers::Readers), Some(view)) = (news, &*shared.view.load()) {
+        greeting.push(Greeting::Need(words(&format!("CLUSTER SUBSCRIBERS READS {}", view.myself))));
+    }
     greet(shared, node, &greeting).await
 }
 
 /// Hands on what comes, until the node is gone. Returns whether it had slots when it was last heard, or has some now.
 async fn hear<E: Env>(
     shared: &Arc<Shared<E>>,
+    news: News,
     stream: E::Stream,
     input: Vec<u8>,
     is_owner: impl Fn() -> bool,
@@ -185,7 +208,7 @@ async fn hear<E: Env>(
         match connection.any_reply().await {
             Ok(value) => {
                 was_owner = None;
-                hand_on(shared, value);
+                hand_on(shared, news, value);
             }
             Err(LinkEnd::TimedOut) if was_owner.is_none() && connection.command(JOIN).await.is_ok() => {
                 was_owner = Some(is_owner());
@@ -195,19 +218,24 @@ async fn hear<E: Env>(
     }
 }
 
-fn hand_on<E: Env>(shared: &Arc<Shared<E>>, value: Value) {
+fn hand_on<E: Env>(shared: &Arc<Shared<E>>, news: News, value: Value) {
     let Value::Push(parts) = value else { return };
-    match (parts.first().and_then(Value::as_text), &parts[..]) {
-        (Some("pmessage"), [_, _, channel, message]) => {
+    match (parts.first().and_then(Value::as_text), &parts[..], news) {
+        (Some("pmessage"), [_, _, channel, message], _) => {
             let (channel, message) = (channel.as_bytes(), message.as_bytes());
             shared.pass_on_event(channel.unwrap_or_default(), message.unwrap_or_default());
         }
-        (Some("invalidate"), [_, Value::Null]) => invalidate_all_routed(shared),
-        (Some("invalidate"), [_, keys, link @ ..]) => {
-            let by = link.first().and_then(|name| client_of(shared, name.as_text()?));
+        (Some("invalidate"), [_, Value::Null], News::Changes(whom)) => invalidate_all_routed(shared, whom),
+        (Some("invalidate"), [_, keys, rest @ ..], News::Changes(whom)) => {
+            let by = rest.first().and_then(|name| client_of(shared, name.as_text()?));
             let keys = keys.as_list().unwrap_or_default().iter().filter_map(Value::as_bytes);
             let changed: Vec<_> = keys.map(|key| ChangedKey { key: key.to_vec(), is_own: true }).collect();
-            invalidate_routed(shared, by, &changed);
+            for reader in rest.iter().skip(1).filter_map(|id| shared.tracking.get(id.as_int()? as u64)) {
+                for change in changed.iter().filter(|_| Trackers::OfScripts.has(&reader)) {
+                    shared.tracking.remember(reader.client.id, &change.key);
+                }
+            }
+            invalidate_routed(shared, whom, by, &changed);
         }
         _ => {}
     }

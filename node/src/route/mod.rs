@@ -7,7 +7,8 @@
 //! Rules, explained in `docs/protocol.md`: F1 answers leave in the order of the commands; F2 commands of one client go to a slot one way
 //! at a time; F3 what the owner marks as not run is sent again in order; F4 a write whose outcome is unknown ends its client's connection;
 //! F10 a transaction over several shards holds its slots everywhere before any part runs; F11 what cannot be split runs on copies, under
-//! such a hold; F12 with `durability in-sync` its decision outlives a node; F13 nothing waits at an owner for a hold that lasts.
+//! such a hold; F12 with `durability in-sync` its decision outlives a node; F13 nothing waits at an owner for a hold that lasts;
+//! F16 commands take effect in their order, and each at one moment; F17 reads of several shards check versions instead of holding slots.
 
 mod all_keys;
 pub mod answer;
@@ -16,6 +17,7 @@ pub(crate) mod commits;
 pub mod dry_run;
 pub mod everywhere;
 pub(crate) mod gather;
+mod group_commit;
 pub(crate) mod hearing;
 pub mod hold;
 mod holding;
@@ -28,23 +30,30 @@ mod listen;
 mod older_copies;
 pub mod on_copies;
 pub mod pages;
+pub(crate) mod pipeline;
 mod probe;
 mod scope;
 mod scratch;
 pub mod send;
 mod sent;
 mod shares;
+mod snapshot_read;
+mod spanning;
+mod tracking;
 mod transaction;
+mod unused_groups;
+mod waits;
 
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use answer::{Answer, Heard, Kind, To, Unrun};
 use engine::{Session, Table};
-use link::{End, Key, Link, OPTIONAL};
+use link::{CACHING, End, Key, Link, OPTIONAL, WAITS, is_shared};
 use links::Links;
 use listen::Listeners;
 use proto::{ClusterView, NodeId};
+use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Waker};
@@ -57,6 +66,12 @@ pub struct Router<E: Env> {
     pub(crate) listeners: Listeners,
     scratch: scratch::ScratchThread,
     gathering: gather::Gathering,
+    pub(crate) unused_groups: RefCell<unused_groups::UnusedGroups>,
+    groups: group_commit::Groups<E>,
+    /// Each client whose pipeline spans nodes has a reference.
+    pipelines: Rc<()>,
+    /// A client is parked until the reply to its last command here may leave.
+    pub(crate) awaits_release: Cell<bool>,
 }
 
 impl<E: Env> Default for Router<E> {
@@ -67,6 +82,10 @@ impl<E: Env> Default for Router<E> {
             listeners: Listeners::default(),
             scratch: Default::default(),
             gathering: Default::default(),
+            unused_groups: RefCell::default(),
+            groups: Default::default(),
+            pipelines: Rc::default(),
+            awaits_release: Cell::new(false),
         }
     }
 }
@@ -74,7 +93,13 @@ impl<E: Env> Default for Router<E> {
 impl<E: Env> Worker<E> {
     /// The link for a client's commands to a node. `is_own`: which it does not share.
     fn link(self: &Rc<Self>, connection: &Connection<E>, node: NodeId, is_own: bool) -> Rc<Link<E>> {
-        self.router.links.of(self, connection, node, if is_own { connection.id } else { 0 })
+        let shared = if connection.caches_reads() { CACHING } else { 0 };
+        self.router.links.of(self, connection, node, if is_own { connection.id } else { shared })
+    }
+
+    /// Has the worker send what was added to links, once for all tasks that are ready.
+    fn flush_links_soon(&self) {
+        self.inbox.waker.wake();
     }
 
     /// Sends a command, or a transaction with so many replies, to the node that it belongs to. It waits where none can take it.
@@ -114,6 +139,14 @@ impl<E: Env> Worker<E> {
         }
         let link = match answer.to {
             To::Optional(_) => self.router.links.of(self, &answer.connection, node, OPTIONAL),
+            // ASK would end a link that clients share.
+            To::Slot(slot) if view.hint(slot).is_some() => self.link(&answer.connection, node, true),
+            _ if matches!(answer.kind, Kind::Wait(_))
+                && replies == 1
+                && self.can_share_wait(view, &answer, node) =>
+            {
+                self.router.links.of(self, &answer.connection, node, WAITS)
+            }
             _ => self.link(&answer.connection, node, answer.is_own),
         };
         self.send_over(&link, bytes, replies, answer);
@@ -129,6 +162,9 @@ impl<E: Env> Worker<E> {
 
     /// Sends a command over a link, at the end of this pass.
     fn send_over(&self, link: &Rc<Link<E>>, bytes: &[u8], replies: usize, answer: Answer<E>) {
+        if answer.connection.caches_reads() && !link.is_tracked.replace(true) {
+            self.track_reads(&answer, link);
+        }
         link.used.set(self.shared.env.now().mono);
         link.send(bytes, replies, answer);
         self.router.links.note_fresh(link);
@@ -146,6 +182,10 @@ impl<E: Env> Worker<E> {
                 End::Unknown if !unrun.is_written => self.hold_back(unrun),
                 End::Unknown => self.outcome_unknown(unrun),
             }
+        }
+        for mut unrun in link.waits.take().into_values() {
+            self.forget_wait(link, &mut unrun);
+            self.outcome_unknown(unrun);
         }
         self.send_answers(answered);
     }
@@ -174,18 +214,20 @@ impl<E: Env> Worker<E> {
                 client = connection.id,
                 "closed: a node has failed, and nobody knows what became of its command"
             );
+            connection.uncork();
             connection.close(false);
         }
     }
 
     /// A client has gone: so do the own links that it was using, and with them what waits for it at other nodes.
-    pub(crate) fn end_route(&self, connection: &Connection<E>) {
+    pub(crate) fn end_route(&self, connection: &Rc<Connection<E>>) {
         let Some(routed) = connection.routing() else { return };
         for link in self.router.links.of_client(connection.id) {
             if !link.is_committing.get() && (routed.is_awaiting() || !link.is_spare()) {
                 link.close(End::Unrun);
             }
         }
+        self.end_shared_waits(connection);
         // These refer to the connection, which would never be freed.
         drop((routed.unrun.take(), routed.watching.take(), routed.links.take()));
         routed.wait_ends.notify_one();
@@ -199,7 +241,7 @@ impl<E: Env> Worker<E> {
 
 pub(crate) fn key(table: &Table, session: &Session, node: NodeId, client: u64) -> Key {
     let user = session.user().map_or(b"default".to_vec(), |user| user.name.to_vec());
-    let limited = session.user().filter(|_| ![0, OPTIONAL].contains(&client) && !session.is_free());
+    let limited = session.user().filter(|_| !is_shared(client) && !session.is_free());
     // The limits of a client of another region are those that count.
     let rules =
         limited.map(|user| user.limits().map_or(&**user, |limits| limits).rights(table)).unwrap_or_default();

@@ -3,11 +3,12 @@
 use super::answer::{Answer, Kind, Parts, To};
 use super::ask::error_reply;
 use super::dry_run::DryRun;
-use super::hold::DOWN;
+use super::hold::{DOWN, moves_by_keys};
 use super::link::End;
 use super::on_copies::runs_on_copies;
 use super::pages::Page;
 use super::shares::Queue;
+use super::spanning::Spanning;
 use super::transaction::Across;
 use crate::env::Env;
 use crate::env::task::spawn_local;
@@ -157,6 +158,7 @@ impl<E: Env> Worker<E> {
         }
         routed.unblocked.set(Some(is_error));
         routed.wait_ends.notify_waiters();
+        self.end_shared_waits(connection);
         let links = self.router.links.of_client(connection.id);
         let answer = self.new_answer(connection, 0, To::Watched);
         for link in links.iter().filter(|link| link.key.client == connection.id && !link.is_idle()) {
@@ -168,10 +170,13 @@ impl<E: Env> Worker<E> {
         self.router.links.flush();
     }
 
-    /// Whether all commands of a client go over links of its own. With NOLOOP the owners have to know whose a write is.
+    /// Whether all commands of a client go over links of its own. With NOLOOP the owners have to know whose a write is, and with
+    /// NO-TOUCH whose a read is.
     pub(super) fn has_own_links(&self, connection: &Connection<E>) -> bool {
-        connection.session.borrow().tracking().is_some()
-            && self.shared.tracking.get(connection.id).is_some_and(|tracker| tracker.is_noloop)
+        let session = connection.session.borrow();
+        session.is_no_touch
+            || session.tracking().is_some()
+                && self.shared.tracking.get(connection.id).is_some_and(|tracker| tracker.is_noloop)
     }
 
     /// Shows commands to clients that monitor this node, and keeps their scripts. Keeps in mind what the client caches: it is told when
@@ -198,6 +203,7 @@ impl<E: Env> Worker<E> {
             if remembers && spec.has(flag::READONLY | flag::SCRIPT) {
                 let places = spec.key_positions(args).unwrap_or_default();
                 remember(&self.shared, connection.id, &mut places.iter().map(|place| args[*place]));
+                connection.client.caches_scripts.fetch_or(spec.has(flag::SCRIPT), Ordering::Relaxed);
             }
             if let Handler::Script(ScriptCommand::Eval { is_sha: false, .. }) = spec.command.run {
                 engine::script::run::keep(&self.shared.engine, args[1]);
@@ -206,7 +212,7 @@ impl<E: Env> Worker<E> {
         session.is_caching = false;
     }
 
-    fn new_answer(&self, connection: &Rc<Connection<E>>, number: u64, to: To) -> Answer<E> {
+    pub(super) fn new_answer(&self, connection: &Rc<Connection<E>>, number: u64, to: To) -> Answer<E> {
         Answer {
             connection: connection.clone(),
             number,
@@ -267,7 +273,14 @@ impl<E: Env> Worker<E> {
         }
         let (dry_run, must_wait) = {
             let session = connection.session.borrow();
-            (dry_run(&session, spec, args, &plan), must_run_alone(&session, spec, &plan))
+            match self.is_spanning(view, spec, &plan) {
+                // Its hold checks the permissions.
+                true => (None, true),
+                false => (
+                    dry_run(&session, spec, args, &plan),
+                    must_run_alone(&session, spec, &plan) || moves_by_keys(view, spec, args),
+                ),
+            }
         };
         if must_wait || answer.is_own && !self.has_own_links(connection) {
             connection.client.command.store(spec.id + 1, Ordering::Relaxed);
@@ -319,6 +332,9 @@ impl<E: Env> Worker<E> {
             Plan::Pages(slot) => {
                 (answer.to, answer.page) = (To::Slot(slot), Some(Box::new(Page::new(args))));
                 self.send_or_hold(view, raw, 1, answer);
+            }
+            Plan::Parts(..) if self.is_spanning(view, spec, plan) => {
+                self.send_spanning(Spanning { raw: raw.to_vec(), count: 1, answer });
             }
             Plan::Parts(ref all, how) => {
                 let keys = all.iter().map(|part| part.keys.clone()).collect();

@@ -26,6 +26,8 @@ pub struct Sent<T> {
     pub seen: usize,
     /// The first error among those.
     pub error: Option<Box<[u8]>>,
+    /// Not 0: all its replies count, unless they have more bytes than this.
+    pub kept_bytes_max: usize,
 }
 
 impl<T> Default for Unanswered<T> {
@@ -37,7 +39,14 @@ impl<T> Default for Unanswered<T> {
 impl<T> Unanswered<T> {
     pub fn push(&mut self, bytes: &[u8], replies: usize, answer: T) {
         self.bytes.extend_from_slice(bytes);
-        self.commands.push_back(Sent { answer, len: bytes.len(), replies, seen: 0, error: None });
+        self.commands.push_back(Sent {
+            answer,
+            len: bytes.len(),
+            replies,
+            seen: 0,
+            error: None,
+            kept_bytes_max: 0,
+        });
     }
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()
@@ -56,6 +65,9 @@ impl<T> Unanswered<T> {
     /// The command that the next reply belongs to.
     pub fn front(&mut self) -> Option<&mut Sent<T>> {
         self.commands.front_mut()
+    }
+    pub fn last(&mut self) -> Option<&mut Sent<T>> {
+        self.commands.back_mut()
     }
     /// Takes the first command, and looks at what it was, and at whether some of it was written.
     pub fn pop<R>(&mut self, look: impl FnOnce(T, &[u8], bool) -> R) -> Option<R> {

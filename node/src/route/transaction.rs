@@ -1,21 +1,22 @@
 //! Transactions at other nodes. One whose keys have one owner is sent whole (F9). One over several shards has its slots held at all of
 //! them before any part runs ([`super::holding`]). If one of its commands cannot be split, all run on copies ([`super::on_copies`]).
 
-use super::answer::{Answer, Kind, To, Unrun};
+use super::answer::{Answer, Heard, Kind, To, Unrun};
 use super::ask::{error_reply, hop};
-use super::hold::{LOOK, last_word};
-use super::holding::{EXEC, Holding, Offer};
+use super::hold::{LOOK, last_word, target};
+use super::holding::{EXEC, Holding, Offer, reply_of};
 use super::link::{ASIDE, End, Link};
 use super::send::OWN_LINK;
-use super::shares::{Queue, Share, Shares, Unshared, list_of};
+use super::shares::{MovedKeys, Queue, Share, Shares, Unshared};
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
+use engine::execute::away::by_key;
 use engine::execute::transaction::unwatch;
 use engine::spec::flag;
 use engine::{Error, Spec};
-use proto::{ClusterView, Mono, NodeId};
+use proto::{ClusterView, Mono, NodeId, Slot};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -27,12 +28,14 @@ pub(super) struct Across<E: Env> {
     pub queue: Queue,
     /// It is one command that was sent without MULTI.
     pub is_command: bool,
+    /// It has the commands of several clients: see [`super::group_commit`].
+    pub is_of_group: bool,
     /// Links to the nodes that watch keys for it.
     pub watching: Vec<Rc<Link<E>>>,
     pub answer: Answer<E>,
     /// An attempt is in commandstats and the logs already.
     pub is_reported: Arc<AtomicBool>,
-    /// Of the first attempt.
+    /// Of the first attempt, or of the last one during CLIENT PAUSE.
     begun: Cell<Mono>,
 }
 
@@ -82,7 +85,7 @@ impl<E: Env> Worker<E> {
         }
         let mut share = Share::default();
         multi.queue.iter().for_each(|(spec, args)| _ = share.push(&self.shared.engine, spec, args));
-        let (mut bytes, queued) = share.queued();
+        let (mut bytes, queued) = share.queued(false);
         bytes.extend_from_slice(EXEC);
         let replies = queued + 1;
         match watching.first() {
@@ -113,15 +116,11 @@ impl<E: Env> Worker<E> {
         let outcome = loop {
             let mut links = Vec::new();
             let outcome = self.attempt(across, &mut links).await;
-            for link in &links {
-                link.is_committing.set(false);
-                match connection.is_closed() {
-                    true => link.close(End::Unrun),
-                    false if outcome.is_err() => self.release(&across.answer, link),
-                    false => {}
-                }
+            self.end_attempt(across, &links, outcome.is_ok());
+            let now = self.shared.env.now().mono;
+            if self.shared.pause.holds_writes(now) {
+                across.begun.set(now);
             }
-            self.router.links.flush();
             match outcome {
                 Err(Stop::Again(_)) if connection.is_closed() => return None,
                 Err(Stop::Again(refusal)) if across.time_left(self).is_zero() => {
@@ -143,6 +142,63 @@ impl<E: Env> Worker<E> {
         }
     }
 
+    /// Frees the slots of an attempt that has not run, and leaves its links to others.
+    pub(super) fn end_attempt(&self, across: &Across<E>, links: &[Rc<Link<E>>], has_run: bool) {
+        for link in links {
+            link.is_committing.set(false);
+            link.is_left.set(true);
+            if across.answer.connection.is_closed() {
+                link.close(End::Unrun);
+            } else if !has_run {
+                self.release(&across.answer, link);
+            }
+        }
+        self.router.links.flush();
+    }
+
+    /// Splits a transaction. For a command such as MSET it first finds the keys of slots that move key by key.
+    async fn shares_of(
+        self: &Rc<Self>,
+        across: &Across<E>,
+        view: &ClusterView,
+    ) -> Result<Result<Shares, Unshared>, Stop> {
+        let engine = &self.shared.engine;
+        if across.is_command && !view.hints.is_empty() {
+            let (spec, args) = &across.queue[0];
+            let args = Vec::from_iter(args.iter().map(Vec::as_slice));
+            if by_key(spec, &args).is_some() {
+                let mut moved = MovedKeys::new();
+                for place in spec.key_positions(&args).unwrap_or_default() {
+                    if self.has_moved(across, view, args[place]).await? {
+                        moved.insert(args[place].to_vec());
+                    }
+                }
+                return Ok(Shares::of_moving_keys(engine, view, (spec, &args), &moved));
+            }
+        }
+        Ok(Shares::of(engine, view, &across.queue, across.is_command))
+    }
+
+    /// Whether the owner of a key answers ASK. Such a key never comes back, and the hold checks that the others are still there.
+    async fn has_moved(
+        self: &Rc<Self>,
+        across: &Across<E>,
+        view: &ClusterView,
+        key: &[u8],
+    ) -> Result<bool, Stop> {
+        let slot = Slot::of_key(key);
+        if view.hint(slot).is_none() {
+            return Ok(false);
+        }
+        let link = across.link_to(self, target(view, To::Slot(slot), b"").ok_or(Stop::Again(Vec::new()))?);
+        let heard = self.ask_link(&across.answer, &link, &hop(&[b"NOW", b"CLUSTER", b"AWAIT", key]), 1);
+        self.router.links.flush();
+        match heard.await {
+            Heard::Unrun(refusal) if refusal.starts_with(b"-ASK ") => Ok(true),
+            heard => reply_of(heard).map(|_| false),
+        }
+    }
+
     /// `links`: gets those that are used, in the order of the shards.
     pub(super) async fn attempt(
         self: &Rc<Self>,
@@ -158,7 +214,7 @@ impl<E: Env> Worker<E> {
         if self.shared.state.commits.is_closed() {
             return Err(again());
         }
-        let mut shares = match Shares::of(&self.shared.engine, &view, queue, *is_command) {
+        let mut shares = match self.shares_of(across, &view).await? {
             Ok(shares) => shares,
             Err(Unshared::NoOwner) => return Err(again()),
             Err(Unshared::Refused(Error::CrossSlot)) => {
@@ -170,29 +226,37 @@ impl<E: Env> Worker<E> {
         if watching.iter().any(|link| shares.of_node(&view, link.key.node).is_none()) {
             return Err(Stop::Answer(connection.nil().to_vec()));
         }
-        links.extend(shares.by_shard.values().map(|(node, _)| across.link_to(self, *node)));
-        let offers =
-            shares.by_shard.values().map(|(_, share)| Offer { queue: share.queued(), then: Vec::new() });
+        links.extend(shares.nodes().map(|node| across.link_to(self, node)));
         let holding = Holding::new(self, across, links);
-        if self.shared.env.lacks_rule("F10") {
-            offers.enumerate().for_each(|(at, offer)| drop(holding.ask(at, &offer.queue.0, offer.queue.1)));
-        } else {
-            holding.take(&Vec::from_iter(offers)).await?;
+        self.hold_shares(&holding, &shares, *is_command && shares.can_be_implicit(&view)).await?;
+        let of_shards = holding.commit(&view, &[], &shares.may_write()).await?;
+        let replies = shares.replies_to_exec(&of_shards).ok_or(Stop::Lost)?;
+        let reply = replies.to(0..queue.len(), self.shared.env.rand(), connection.is_resp3());
+        if !is_command {
+            return Ok([format!("*{}\r\n", queue.len()).into_bytes(), reply].concat());
         }
-        let writes = Vec::from_iter(shares.by_shard.values().map(|(_, share)| share.may_write));
-        let of_shards = holding.commit(&view, &[], &writes).await?;
-        let replies =
-            shares.replies(&of_shards, self.shared.env.rand(), connection.is_resp3()).ok_or(Stop::Lost)?;
-        match (is_command, &replies[..]) {
-            // A key has expired since the probe, and the other parts have run.
-            (true, [reply])
-                if reply.starts_with(b"-") && links.len() > 1 && !queue[0].0.has(flag::WHOLE_DB) =>
-            {
-                Err(Stop::Lost)
-            }
-            (true, [reply]) => Ok(reply.clone()),
-            _ => Ok(list_of(&replies)),
+        // A key has expired since the probe, and the other parts have run.
+        let is_partial =
+            reply.starts_with(b"-") && links.len() > 1 && !queue[0].0.has(flag::WHOLE_DB | flag::READONLY);
+        if is_partial { Err(Stop::Lost) } else { Ok(reply) }
+    }
+
+    /// Queues each share at its primary, and holds its slots there.
+    pub(super) async fn hold_shares(
+        &self,
+        holding: &Holding<'_, E>,
+        shares: &Shares,
+        is_implicit: bool,
+    ) -> Result<(), Stop> {
+        let offer = |(_, share): &(_, Share)| Offer { queue: share.queued(is_implicit), then: Vec::new() };
+        let offers = Vec::from_iter(shares.by_shard.values().map(offer));
+        if !self.shared.env.lacks_rule("F10") {
+            return holding.take(&offers).await.map(drop);
         }
+        for (at, Offer { queue: (bytes, replies), .. }) in offers.iter().enumerate() {
+            drop(holding.ask(at, bytes, *replies));
+        }
+        Ok(())
     }
 }
 
@@ -201,6 +265,7 @@ impl<E: Env> Across<E> {
         Across {
             queue,
             is_command,
+            is_of_group: false,
             watching,
             is_reported: Arc::default(),
             begun: Cell::new(answer.since),

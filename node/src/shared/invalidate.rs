@@ -4,7 +4,7 @@ use super::Shared;
 use crate::client::inbox::ClientMessage;
 use crate::client::message::{Audience, FRAME_BYTES};
 use crate::client::registry::{Client, state};
-use crate::client::tracking::{PARTS, Tracker, lock, read};
+use crate::client::tracking::{PARTS, REMOTE, Tracker, lock, read};
 use crate::env::Env;
 use engine::ChangedKey;
 use proto::resp::Reply;
@@ -20,13 +20,42 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 enum Message<'a> {
     Keys(&'a [&'a [u8]]),
     All,
-    /// For another node's router: with the name of the link that has changed them, so that it can heed NOLOOP.
-    KeysOf(&'a [&'a [u8]], &'a str),
+    /// For another node's router: with the name of the link that has changed them, so that it can heed NOLOOP, and with
+    /// clients of routers that have read them.
+    KeysOf(&'a [&'a [u8]], &'a str, &'a [u64]),
+}
+
+/// Which of the router's caching clients are meant.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Trackers {
+    All,
+    /// Those without BCAST.
+    Readers,
+    Broadcast,
+    /// Those that may have keys of which only another node knows.
+    OfScripts,
+}
+
+impl Trackers {
+    pub fn has(self, tracker: &Tracker) -> bool {
+        is_routed(tracker)
+            && match self {
+                Trackers::All => true,
+                Trackers::Readers => !tracker.mode.is_bcast,
+                Trackers::Broadcast => tracker.mode.is_bcast,
+                Trackers::OfScripts => tracker.client.caches_scripts.load(Ordering::Relaxed),
+            }
+    }
 }
 
 /// A client has read keys, whose slots are locked.
 pub fn remember<E: Env>(shared: &Shared<E>, client: u64, keys: &mut dyn Iterator<Item = &[u8]>) {
-    keys.for_each(|key| shared.tracking.remember(client, key));
+    let readers = shared.tracking.readers(client);
+    for key in keys {
+        for reader in &readers {
+            shared.tracking.remember(*reader, key);
+        }
+    }
     trim(shared);
 }
 
@@ -36,18 +65,29 @@ pub fn invalidate<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[Change
     broadcast(shared, by, changed, told_of_own_keys(shared));
 }
 
-/// Other routers hear of a replica's changes from its primary.
+/// Routers hear of a replica's changes from its primary. A client that reads the replica's copy has to hear them when that has them.
 fn told_of_own_keys<E: Env>(shared: &Shared<E>) -> fn(&Tracker) -> bool {
     match shared.state.is_replica.load(Ordering::Relaxed) {
-        true => |tracker| !tracker.client.is_listener(),
-        false => |_| true,
+        true if shared.settings().is_cluster => |tracker| {
+            !tracker.client.is_listener() && (!is_routed(tracker) || tracker.client.has(state::READONLY))
+        },
+        _ => |_| true,
     }
 }
 
 /// Keys have changed at another node. Other routers have heard that themselves. If they were told too, they would tell this one again.
-pub(crate) fn invalidate_routed<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
-    tell_readers(shared, by, changed);
-    broadcast(shared, by, changed, is_routed);
+pub(crate) fn invalidate_routed<E: Env>(
+    shared: &Shared<E>,
+    whom: Trackers,
+    by: Option<u64>,
+    changed: &[ChangedKey],
+) {
+    if whom != Trackers::Broadcast {
+        tell_readers(shared, by, changed);
+    }
+    if whom != Trackers::Readers {
+        broadcast(shared, by, changed, is_routed);
+    }
 }
 
 /// A client of the router sends a write to another node. That node's invalidation would come after the reply, so the client is told here.
@@ -66,8 +106,8 @@ pub(crate) fn invalidate_own<E: Env>(shared: &Shared<E>, client: u64, keys: &mut
 }
 
 /// As [`invalidate_routed`]: any key of another node may have changed.
-pub(crate) fn invalidate_all_routed<E: Env>(shared: &Shared<E>) {
-    tell_all(shared, is_routed);
+pub(crate) fn invalidate_all_routed<E: Env>(shared: &Shared<E>, whom: Trackers) {
+    tell_all(shared, |tracker| whom.has(tracker));
 }
 
 fn is_routed(tracker: &Tracker) -> bool {
@@ -78,14 +118,29 @@ fn is_routed(tracker: &Tracker) -> bool {
 fn tell_readers<E: Env>(shared: &Shared<E>, by: Option<u64>, changed: &[ChangedKey]) {
     let tracking = &shared.tracking;
     for change in changed {
-        for id in tracking.forget(&change.key) {
+        let readers = tracking.forget(&change.key);
+        for &id in &readers {
             let Some(tracker) = tracking.get(id) else { continue };
             let is_own = tracker.is_noloop && change.is_own && by == Some(id);
-            if !tracker.mode.is_bcast && !is_own {
+            if tracker.client.is_listener() {
+                let link =
+                    by.filter(|_| change.is_own).and_then(|id| name_of_link(shared, id)).unwrap_or_default();
+                let remote = Vec::from_iter(readers.iter().filter_map(|id| id.checked_sub(REMOTE)));
+                send(shared, &tracker, &Message::KeysOf(&[&change.key], &link, &remote));
+            } else if !tracker.mode.is_bcast && !is_own {
                 send(shared, &tracker, &Message::Keys(&[&change.key]));
             }
         }
     }
+}
+
+/// `None`: the client is no link of another node's router.
+fn name_of_link<E: Env>(shared: &Shared<E>, client: u64) -> Option<String> {
+    shared
+        .clients
+        .get(client)
+        .filter(|client| client.has(state::HOP))
+        .map(|client| client.text().name.clone())
 }
 
 /// Tells the clients of each prefix of all keys with it, in one message each.
@@ -117,13 +172,11 @@ fn broadcast<E: Env>(
                 }
                 continue;
             }
-            let writer = by.filter(|_| tracker.client.is_listener()).and_then(|id| shared.clients.get(id));
-            let link =
-                writer.filter(|client| client.has(state::HOP)).map(|client| client.text().name.clone());
+            let link = by.filter(|_| tracker.client.is_listener()).and_then(|id| name_of_link(shared, id));
             let own: Vec<&[u8]> =
                 keys.iter().filter(|(_, is_own)| link.is_some() && **is_own).map(|(key, _)| *key).collect();
             if let Some(link) = link.as_ref().filter(|_| !own.is_empty()) {
-                send(shared, tracker, &Message::KeysOf(&own, link));
+                send(shared, tracker, &Message::KeysOf(&own, link, &[]));
             }
             let is_skipped = |is_own: bool| {
                 is_own && (link.is_some() || tracker.is_noloop && by == Some(tracker.client.id))
@@ -149,10 +202,12 @@ pub fn invalidate_all<E: Env>(shared: &Shared<E>) {
         return;
     }
     shared.tracking.clear();
-    tell_all(shared, told_of_own_keys(shared));
+    // At a replica the table also had what its router's clients have read at other nodes.
+    let is_told = told_of_own_keys(shared);
+    tell_all(shared, |tracker| is_told(tracker) || Trackers::Readers.has(tracker));
 }
 
-fn tell_all<E: Env>(shared: &Shared<E>, is_told: fn(&Tracker) -> bool) {
+fn tell_all<E: Env>(shared: &Shared<E>, is_told: impl Fn(&Tracker) -> bool) {
     let trackers: Vec<Arc<Tracker>> = read(&shared.tracking.clients).values().cloned().collect();
     trackers
         .iter()
@@ -171,11 +226,7 @@ pub fn trim<E: Env>(shared: &Shared<E>) {
             part.keys().next().cloned()
         });
         let Some(key) = key else { return };
-        for id in tracking.forget(&key) {
-            if let Some(tracker) = tracking.get(id).filter(|t| !t.mode.is_bcast) {
-                send(shared, &tracker, &Message::Keys(&[&key]));
-            }
-        }
+        tell_readers(shared, None, &[ChangedKey { key, is_own: false }]);
     }
 }
 
@@ -209,7 +260,7 @@ fn encode(message: &Message, is_resp3: bool) -> Vec<u8> {
     let mut out = Reply::new(is_resp3);
     out.reserve(FRAME_BYTES);
     if is_resp3 {
-        out.push(if matches!(message, Message::KeysOf(..)) { 3 } else { 2 });
+        out.push(if let Message::KeysOf(_, _, readers) = message { 3 + readers.len() } else { 2 });
         out.bulk(b"invalidate");
     } else {
         out.array(3);
@@ -218,13 +269,16 @@ fn encode(message: &Message, is_resp3: bool) -> Vec<u8> {
     }
     match message {
         Message::All => out.null(),
-        Message::Keys(keys) | Message::KeysOf(keys, _) => {
+        Message::Keys(keys) | Message::KeysOf(keys, ..) => {
             out.array(keys.len());
             keys.iter().for_each(|key| out.bulk(key));
         }
     }
-    if let (Message::KeysOf(_, link), true) = (message, is_resp3) {
+    if let (Message::KeysOf(_, link, readers), true) = (message, is_resp3) {
         out.bulk(link.as_bytes());
+        for reader in *readers {
+            out.int(*reader as i64);
+        }
     }
     out.take()
 }

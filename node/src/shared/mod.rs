@@ -153,6 +153,8 @@ pub struct State {
     pub(crate) pending_regions: crate::cluster::decided::state::Pending,
     pub(crate) pending_libraries: crate::cluster::decided::state::Pending,
     pub(crate) commits: crate::route::commits::Commits,
+    /// `router-consistency per-shard`
+    pub(crate) is_routed_per_shard: AtomicBool,
     pub(crate) hearing: crate::route::hearing::Hearing,
 }
 
@@ -357,6 +359,12 @@ impl<E: Env> Shared<E> {
     /// Posts to the worker that serves a client.
     pub fn tell(&self, client: &Client, note: ClientMessage) {
         self.inbox_of(client).post(WorkerMessage::Client(client.id, note));
+    }
+    /// Ends a wait on a link that blocked clients share, unless it has ended. Its worker gets the note.
+    pub(crate) fn claim_shared_wait(&self, id: u64, note: ClientMessage) {
+        if let Some(worker) = self.clients.shared_waits.claim(id) {
+            self.inboxes[worker].post(WorkerMessage::Client(id, note));
+        }
     }
     /// Posts a message for some clients, once to each of their workers. Returns how many clients they are.
     fn push_to_all<'a>(&self, clients: impl Iterator<Item = &'a Client>, message: Message) -> usize {

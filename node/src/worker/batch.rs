@@ -111,6 +111,17 @@ impl<E: Env> Batch<E> {
         item.args(&self.spans).iter().map(|span| Span { start: span.start - item.raw.start, ..*span })
     }
 
+    /// These commands as they came, with room for so many bytes more.
+    pub fn copy_raw(&self, items: Range<usize>, room: usize) -> Vec<u8> {
+        let items = &self.items[items];
+        let mut raw =
+            Vec::with_capacity(room + items.iter().map(|item| item.raw.len as usize).sum::<usize>());
+        for item in items {
+            raw.extend_from_slice(self.raw(item));
+        }
+        raw
+    }
+
     /// Ends a batch.
     #[inline]
     pub fn clear(&mut self) {

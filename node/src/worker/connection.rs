@@ -295,7 +295,7 @@ impl<E: Env> Connection<E> {
         self.ended_subscription.update(|first| first.or(Some(is_resp3)));
     }
     /// Puts commands before the rest of its input.
-    pub(super) fn put_back(&self, mut commands: Vec<u8>) {
+    pub(crate) fn put_back(&self, mut commands: Vec<u8>) {
         commands.extend_from_slice(&self.input.borrow());
         *self.input.borrow_mut() = commands;
         *self.partial.borrow_mut() = None;
@@ -919,6 +919,14 @@ impl<E: Env> Connection<E> {
     /// The last flush ended before the output did, although the socket takes more: who made it wakes the connection.
     pub fn is_cut(&self) -> bool {
         self.is_cut.get()
+    }
+    /// A reply waits for the append-only file or for replicas.
+    pub(super) fn has_held_reply(&self, released: Released) -> bool {
+        self.output
+            .borrow()
+            .iter()
+            .rfind(|output| output.until > 0)
+            .is_some_and(|last| last.until > released.end)
     }
     /// Something waits to be sent, be it empty.
     pub(super) fn has_output(&self) -> bool {

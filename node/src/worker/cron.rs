@@ -9,9 +9,11 @@ use crate::observe::census::Look;
 use crate::shared::batch_state::BatchState;
 use crate::shared::tallies::Tally;
 use engine::ExecContext;
+use engine::execute::admission::route;
 use engine::execute::hop::HOLD_MAX;
 use engine::execute::session::Face;
 use engine::keys::evict;
+use engine::keys::waiters::Waiter;
 use proto::Mono;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -94,6 +96,7 @@ impl<E: Env> Worker<E> {
         }
         let has_work = has_long_command
             || is_counting
+            || !self.shared_waits.borrow().is_empty()
             || status.is_loading
             || batch_state.is_short_of_memory(&self.shared)
             || self.shared.engine.keyspace.holds().is_any()
@@ -103,15 +106,26 @@ impl<E: Env> Worker<E> {
         self.inbox.set_wants_cron(has_work);
         if batch_state.view.is_some() {
             connections.iter().for_each(|c| self.redirect_waiter(c, batch_state));
+            self.refuse_shared_waits(|link, waiter| self.is_misplaced(link, waiter, batch_state));
         }
         if let Some(view) = batch_state.view {
             self.router.links.check(&self.shared, view, now.mono);
             if self.index == 0 {
                 self.router.listeners.renew(&self.shared, view);
                 self.shared.engine.keyspace.holds().age(now.mono);
+                let mut unused = self.router.unused_groups.borrow_mut();
+                if unused.is_due(now.mono)
+                    && let Some(_inside) = self.gate.borrow_mut().enter_soon()
+                {
+                    unused.expire(&self.shared, view, now.mono);
+                }
             }
         }
         for connection in connections {
+            // Its next step may take long.
+            if connection.uncork() {
+                connection.wake();
+            }
             self.check_output(&connection, settings, now);
             // What a replica has not got stands in the feed, and its link counts it.
             let is_replica = connection.session.borrow().is_replica;
@@ -164,24 +178,16 @@ impl<E: Env> Worker<E> {
 
     /// A client that waits for keys which have gone to another shard runs its command again, and is told where to.
     pub(super) fn redirect_waiter(self: &Rc<Self>, connection: &Rc<Connection<E>>, batch_state: &BatchState) {
-        let Some(waiter) = connection.waiter() else { return };
-        let is_welcome = {
-            let mut core = self.core.borrow_mut();
-            let mut host = super::host::CronHost { shared: &self.shared, inbox: &self.inbox };
-            let context =
-                batch_state.exec_context(&self.shared, self.stats(), &mut core.local, &mut host, None);
-            let session = connection.session.borrow();
-            engine::execute::admission::route(
-                &context,
-                &session,
-                &waiter.slots(),
-                waiter.spec().command.flags,
-            )
-            .is_ok()
-        };
-        if !is_welcome {
+        if connection.waiter().is_some_and(|waiter| self.is_misplaced(connection, &waiter, batch_state)) {
             self.run_again(connection);
         }
+    }
+
+    fn is_misplaced(&self, connection: &Connection<E>, waiter: &Waiter, batch_state: &BatchState) -> bool {
+        let (session, flags) = (connection.session.borrow(), waiter.spec().command.flags);
+        self.with_exec_context(batch_state, |context| {
+            route(context, &session, &waiter.slots(), flags).is_err()
+        })
     }
 
     /// Runs `f` with what commands run with, on behalf of no client.

@@ -4,6 +4,7 @@ use super::connection::Connection;
 use crate::client::inbox::{PendingReply, Together, WorkerInbox};
 use crate::client::pubsub::Space;
 use crate::client::registry::{Client, Door};
+use crate::client::shared_waits;
 use crate::config::{Config, Directive};
 use crate::env::Env;
 use crate::observe::samples::Sample;
@@ -263,6 +264,20 @@ impl<E: Env> Host for NodeHost<'_, E> {
     }
     fn unapplied_stream(&self) -> Option<std::ops::Range<u64>> {
         crate::replica::unapplied(self.shared)
+    }
+    fn run_hop(&mut self, args: Args, session: &mut Session) -> Result<(), Error> {
+        let number = |text| engine::text::number::parse_u64(text).ok_or(Error::NotInteger);
+        match *args {
+            [b"SHARE"] => session.next_shared_wait = Some(shared_waits::first_id(self.shared.env.rand())),
+            [b"END", id] => self.shared.claim_shared_wait(number(id)?, super::shared_waits::TIME_UP),
+            [b"TRACK", router, client] => {
+                let router = proto::NodeId::from_hex(router).ok_or(Error::Syntax)?;
+                self.shared.tracking.add_link(session.id, router, number(client)?);
+                session.set_tracking(Some(Default::default()));
+            }
+            _ => return Err(Error::Syntax),
+        }
+        Ok(())
     }
     fn stream_end(&self) -> u64 {
         self.shared.feed.end().0

@@ -90,8 +90,12 @@ impl<E: Env> Worker<E> {
     pub fn resume(self: &Rc<Self>, connection: &Rc<Connection<E>>) -> bool {
         // If the first of them waits as well, the others are parsed again.
         const COUNT: usize = 32;
-        // These were looked at together.
-        let count = if connection.has_values.get() { AHEAD_MAX } else { COUNT };
+        let count = match connection.routing() {
+            // These were looked at together.
+            _ if connection.has_values.get() => AHEAD_MAX,
+            Some(routed) => routed.pipeline.commands_to_parse(COUNT),
+            None => COUNT,
+        };
         *connection.partial.borrow_mut() = None;
         if !self.parse_own(connection, count) {
             connection.set_phase(Phase::Closed);

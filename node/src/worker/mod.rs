@@ -32,6 +32,7 @@ mod run;
 mod sampler;
 mod scripts;
 pub mod shard_channels;
+mod shared_waits;
 mod staging;
 pub(crate) mod wait;
 
@@ -133,6 +134,8 @@ pub struct Worker<E: Env> {
     early: RefCell<Vec<(u64, ClientMessage)>>,
     /// Waiters whose wait is over and that stand beside slots yet.
     left_waiters: RefCell<Vec<(Arc<engine::keys::waiters::Waiter>, Slot)>>,
+    /// By their ids.
+    shared_waits: RefCell<BTreeMap<u64, shared_waits::SharedWait<E>>>,
     is_stopped: Cell<bool>,
     /// A round of background work has asked for [`Worker::lend_all`].
     is_lending_due: Cell<bool>,
@@ -206,6 +209,7 @@ impl<E: Env> Worker<E> {
             retry: RefCell::default(),
             early: RefCell::default(),
             left_waiters: RefCell::default(),
+            shared_waits: RefCell::default(),
             is_stopped: Cell::new(false),
             is_lending_due: Cell::new(false),
             freeing: RefCell::default(),
@@ -426,6 +430,9 @@ impl<E: Env> Worker<E> {
             WorkerMessage::Moved(moved) => self.take_in(*moved),
             WorkerMessage::Client(client, note) => match self.connection(client) {
                 Some(connection) => self.heed(&connection, note),
+                None if self.shared_waits.borrow().contains_key(&client) => {
+                    self.heed_shared_wait(client, note)
+                }
                 None => self.pass_on(client, note),
             },
             WorkerMessage::Push(..) => unreachable!("these are gathered"),
@@ -439,7 +446,12 @@ impl<E: Env> Worker<E> {
                 self.inbox.cron_begins();
                 self.cron();
             }
-            WorkerMessage::Released => self.send_released(),
+            WorkerMessage::Released => {
+                self.send_released();
+                if self.router.awaits_release.take() {
+                    self.retry_parked();
+                }
+            }
             WorkerMessage::Stop => self.is_stopped.set(true),
         }
     }
@@ -551,12 +563,16 @@ impl<E: Env> Worker<E> {
         if let Some(waiter) = connection.left_waiting.take() {
             self.end_wait(&waiter);
         }
+        self.refuse_shared_waits_of(connection);
         engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
         self.shared
             .pubsub_at(connection.client.door)
             .unsubscribe_all(connection.id, &connection.subscriptions.borrow());
         connection.session.borrow_mut().leave_lock_queue();
         self.shared.tracking.end(connection.id);
+        if connection.session.borrow().face == Face::Hop {
+            self.shared.tracking.remove_link(connection.id);
+        }
         self.drop_job(connection.id);
         self.postpone(connection, false);
         if connection.session.borrow().is_monitor {

@@ -10,21 +10,25 @@ use crate::client::registry::Door;
 use crate::env::Env;
 use crate::route::answer::{Seen, To};
 use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
-use crate::route::hold::{self, home};
+use crate::route::hold::{self, home, moves_by_keys};
 use crate::route::ids;
 use crate::route::on_copies::runs_on_copies;
+use crate::route::pipeline::{Place, Stretch};
 use crate::route::send::{
     end_remote_watch, is_of_one_owner, is_watch, must_run_alone, needs_primary, why_it_cannot_leave,
     writes_at_all_shards,
 };
 use crate::shared::batch_state::BatchState;
 use engine::execute::away::{Join, Plan, is_for_all_nodes};
+use engine::execute::session::ReplyMode;
 use engine::execute::transaction;
 use engine::regions::home::is_for_home;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Args, Error, Session, Spec};
 use proto::{ClusterView, NodeId, Slot};
+use std::ops::Range;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 /// Where the next command of a client runs.
 enum Way {
@@ -56,6 +60,13 @@ impl Way {
     fn is_publish(&self) -> bool {
         matches!(self, Way::Away(spec, Plan::Everywhere(_)) if is_publish(spec))
     }
+    /// The one node that the command is sent to.
+    fn node(&self, view: &ClusterView) -> Option<NodeId> {
+        match self {
+            Way::Away(_, Plan::At(slot)) => Some(view.owner(*slot)?.id),
+            _ => None,
+        }
+    }
     /// No node can take the command now. It would be sent to the next owner before what is still on its way to the former one.
     fn lacks_owner(&self, view: &ClusterView) -> bool {
         let is_lacking = |slot: Slot| hold::target(view, To::Slot(slot), b"").is_none();
@@ -83,6 +94,7 @@ impl<E: Env> Worker<E> {
         let (mut at, end) = (group.items.start, group.items.end);
         let seen = Seen { epoch: view.epoch, has_lease: batch_state.status.has_lease };
         let is_paused = self.shared.pause.holds_writes(batch_state.now.mono);
+        let is_strict = self.is_strict();
         while at < end && self.has_current_user(connection) && connection.is_ready() {
             let routed = connection.routed();
             if routed.is_leaving.get() {
@@ -94,15 +106,23 @@ impl<E: Env> Worker<E> {
             // Messages follow each other, but not a write whose effect their receivers expect.
             let is_alone = way.is_alone(&connection.session.borrow())
                 || is_paused
-                || way.is_publish() && !routed.is_publishing.get();
-            let must_wait = routed.must_wait(is_alone, seen)
+                || way.is_publish() && !routed.is_publishing.get()
+                || !view.hints.is_empty()
+                    && matches!(way, Way::Away(spec, _) if moves_by_keys(view, spec, &batch.args(&batch.items[at])));
+            let node = way.node(view);
+            let changes_node =
+                is_strict && !way.is_publish() && (node.is_none() || node != routed.pipeline.node.get());
+            let must_wait = routed.must_wait(is_alone || changes_node, seen)
                 || routed.is_awaiting() && (way.lacks_owner(view) || connection.is_behind());
             if must_wait && (is_alone || !self.shared.env.lacks_rule("F2")) {
                 self.await_answers(connection, false);
                 break;
             }
-            if matches!(way, Way::Alone)
-                && self.would_miss_events(connection, &batch.args(&batch.items[at]), view)
+            let is_first_away =
+                is_strict && matches!(way, Way::Away(..) | Way::Transaction(..)) && !routed.is_awaiting();
+            if is_first_away && self.awaits_own_copies(connection, view)
+                || matches!(way, Way::Alone)
+                    && self.would_miss_events(connection, &batch.args(&batch.items[at]), view)
             {
                 connection.set_phase(Phase::Parked);
                 self.parked.borrow_mut().push(connection.clone());
@@ -111,6 +131,25 @@ impl<E: Env> Worker<E> {
             routed.go_by(seen);
             routed.is_publishing.set(way.is_publish());
             routed.has_used_keys.update(|has| has || !matches!(way, Way::Alone));
+            routed.pipeline.node.set(node);
+            let may_begin_stretch = is_strict
+                && at + 1 < end
+                && !is_paused
+                && !routed.pipeline.is_in_steps()
+                && (is_first_away || matches!(way, Way::Here) && !self.awaits_own_copies(connection, view));
+            if may_begin_stretch {
+                let stretch = self.stretch(batch, at..end, connection, batch_state, view);
+                if let Some(spec) = stretch.spec.filter(|_| self.begin_stretch(connection, &stretch)) {
+                    self.send_stretch(
+                        connection,
+                        spec,
+                        batch.copy_raw(at..at + stretch.count, 0),
+                        stretch.count,
+                    );
+                    at += stretch.count;
+                    break;
+                }
+            }
             // Where the next command belongs may depend on what runs before it: a transaction grows.
             let way_at = |place: usize| self.way(batch, &batch.items[place], connection, batch_state, view);
             let count = match way {
@@ -124,6 +163,7 @@ impl<E: Env> Worker<E> {
                 Way::Alone | Way::Unwatch => 1,
                 _ => 0,
             };
+            routed.pipeline.advance(count.max(1));
             self.send_on_its_way(batch, &batch.items[at], connection, view, way);
             connection.session.borrow_mut().is_sent_on = false;
             if count == 0 {
@@ -136,7 +176,11 @@ impl<E: Env> Worker<E> {
                 continue;
             }
             let part = Group { connection: connection.clone(), items: at..at + count };
-            if !self.run_here(core, inside, batch, &part, end, batch_state, view, ahead) {
+            let has_run_all = self.run_here(core, inside, batch, &part, end, batch_state, view, ahead);
+            if connection.uncork_if_due() {
+                connection.wake();
+            }
+            if !has_run_all {
                 return;
             }
             at += count;
@@ -149,9 +193,57 @@ impl<E: Env> Worker<E> {
         if connection.phase() == Phase::InBatch {
             connection.set_phase(Phase::Ready);
         }
-        if connection.phase() != Phase::Waiting && !connection.is_at_ease() {
+        // A blocked client is read on, to see it leave.
+        if (connection.phase() != Phase::Waiting || connection.is_postponed.get()) && !connection.is_at_ease()
+        {
             connection.wake();
         }
+    }
+
+    /// The short commands on keys with which these begin. None where one shard has all keys, or each command needs a look of its own.
+    fn stretch(
+        &self,
+        batch: &Batch<E>,
+        items: Range<usize>,
+        connection: &Connection<E>,
+        batch_state: &BatchState,
+        view: &ClusterView,
+    ) -> Stretch {
+        let (mut stretch, session) = (Stretch::default(), connection.session.borrow());
+        if view.has_all_slots(view.my_primary())
+            || session.takes_pushes()
+            || session.in_multi()
+            || session.reply_mode != ReplyMode::On
+            || session.is_readonly
+            || session.is_no_touch
+            || session.is_sent_on
+            || batch_state.report_ticks == 0
+            || connection.is_behind()
+        {
+            return stretch;
+        }
+        for item in batch.items[items].iter().take(connection.routed().window()) {
+            let way = self.way(batch, item, connection, batch_state, view);
+            let place = match (&way, way.node(view)) {
+                (Way::Here, _) => Place::Here,
+                (_, Some(node)) => Place::At(node),
+                (Way::Away(_, Plan::Parts(..)), _) => Place::Split,
+                _ => break,
+            };
+            if !item.spec.is_some_and(|spec| stretch.add(spec, item.raw.len as usize, place)) {
+                break;
+            }
+        }
+        stretch
+    }
+
+    /// F16: whether a crash could still undo the client's last command here. Another shard would keep its next one.
+    fn awaits_own_copies(&self, connection: &Connection<E>, view: &ClusterView) -> bool {
+        let must_wait = self.shared.state.is_gated.load(Ordering::Acquire)
+            && connection.has_held_reply(self.released())
+            && !view.has_all_slots(view.myself);
+        self.router.awaits_release.update(|awaits| awaits || must_wait);
+        must_wait
     }
 
     /// Whether a command subscribes to keyspace events which the router does not hear yet.

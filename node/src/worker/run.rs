@@ -394,6 +394,10 @@ impl<E: Env> Worker<E> {
             result.ran += 1;
             let mut outcome = match outcome {
                 Outcome::Done if !takes_pushes => continue,
+                Outcome::Blocked(waiter) if session.next_shared_wait.is_some() => {
+                    self.begin_shared_wait(connection, session, waiter, out);
+                    continue;
+                }
                 outcome => outcome,
             };
             result.is_plain &= matches!(outcome, Outcome::Done);
@@ -610,6 +614,9 @@ impl<E: Env> Worker<E> {
             }
             Entry::Outside => {
                 self.drop_job(connection.id);
+                if let Ok(spec) = resolved {
+                    execute::implicit::prepare_for_busy(session, spec, args);
+                }
                 return self.shared.refuse_or_wait(context, session, &resolved, out);
             }
         }
@@ -790,6 +797,10 @@ impl<E: Env> Worker<E> {
 
     /// A client that waits for keys which its user may not use any more runs its command again, to be told so.
     pub(super) fn recheck_waiting(self: &Rc<Self>) {
+        self.refuse_shared_waits(|link, waiter| {
+            self.renew_user(link);
+            !waiter.is_allowed_to(&link.session.borrow())
+        });
         let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
         for connection in connections {
             if connection.client.waits_away.load(Ordering::Relaxed) {
@@ -811,11 +822,8 @@ impl<E: Env> Worker<E> {
         if items.is_empty() || matches!(connection.phase(), Phase::Closing | Phase::Closed) {
             return;
         }
-        let mut input = Vec::new();
-        for item in &batch.items[items] {
-            input.extend_from_slice(batch.raw(item));
-        }
-        connection.put_back(input);
+        let rest_bytes = connection.input.borrow().len();
+        connection.put_back(batch.copy_raw(items, rest_bytes));
     }
 }
 

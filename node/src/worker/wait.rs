@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 pub(crate) const UNBLOCKED: &[u8] = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
+pub(crate) const FAREWELL: &str = "TRYAGAIN This node is shutting down";
 
 impl<E: Env> Worker<E> {
     pub(super) fn block(&self, connection: &Rc<Connection<E>>, waiter: Arc<engine::keys::waiters::Waiter>) {
@@ -36,13 +37,8 @@ impl<E: Env> Worker<E> {
             }
         }
         *connection.deadline.borrow_mut() = None;
-        let state = &self.shared.state;
         let ending = Ending { term: self.released().term, written, ..Ending::default() };
-        let is_in_sync = self.shared.settings().durability != crate::config::Durability::Async;
-        let is_unconfirmed =
-            state.is_replica.load(Ordering::Acquire) || state.is_short_of_copies.load(Ordering::Relaxed);
-        if written > 0 && is_in_sync && is_unconfirmed {
-            // Written by a term that is over, or to too few copies: it is not known whether it holds.
+        if self.is_in_doubt(written) {
             return connection.close(false);
         }
         if written > 0 {
@@ -53,6 +49,14 @@ impl<E: Env> Worker<E> {
             connection.set_phase(Phase::Ready);
         }
         self.reply_late(connection, &mut Reply::encoded(bytes), ending);
+    }
+
+    /// Whether what has served a client was written by a term that is over, or to too few copies.
+    pub(super) fn is_in_doubt(&self, written: u64) -> bool {
+        let state = &self.shared.state;
+        written > 0
+            && self.shared.settings().durability != crate::config::Durability::Async
+            && (state.is_replica.load(Ordering::Acquire) || state.is_short_of_copies.load(Ordering::Relaxed))
     }
 
     /// A connection that waited has its reply: it reads on, or goes on with what came meanwhile.
@@ -147,9 +151,10 @@ impl<E: Env> Worker<E> {
 
     /// Tells a router that nothing has run which is not answered yet. Otherwise it would not know, and disconnect its clients.
     pub(super) fn refuse_the_rest(&self, connection: &Rc<Connection<E>>) {
+        self.refuse_shared_waits_of(connection);
         if matches!(connection.phase(), Phase::Ready | Phase::InBatch | Phase::Parked) {
             let mut out = Reply::new(false);
-            let error = Error::text("TRYAGAIN This node is shutting down");
+            let error = Error::text(FAREWELL);
             engine::execute::hop::refuse(&connection.session.borrow(), 0, &[], &error, &mut out);
             connection.send(out.as_bytes(), 0, self.released());
             connection.close(true);

@@ -1,5 +1,6 @@
 //! A bank whose accounts are on all shards (F10). Tellers move money by transactions through the routers, while an auditor reads all
-//! accounts in one transaction, and a reader looks at two counters one after the other.
+//! accounts in one transaction, and a reader looks at two counters one after the other. Without MULTI, a clerk writes a ledger
+//! in pipelines and a pair of keys by MSET, which an inspector reads (F16, F17).
 //!
 //! Each round has new accounts. All is judged if every command was answered and no node was struck: planned failovers and slot moves are no
 //! excuse. After a failure, with `durability in-sync`, each transfer has to be whole or absent (F12).
@@ -35,9 +36,16 @@ pub(super) async fn work(ips: Vec<IpAddr>, stage: &Stage, seed: u64, durability:
             continue;
         }
         let round = Round { number, ips: &ips, balances: Default::default(), fault: Cell::new(None) };
-        let [a, b, c, d] = [(); 4].map(|()| Rng::new(rng.draw()));
-        let done = tokio::join!(round.teller(a), round.teller(b), round.auditor(c), round.reader(d));
-        let is_answered = [done.0, done.1, done.2, done.3].iter().all(Option::is_some)
+        let [a, b, c, d, e, f] = [(); 6].map(|()| Rng::new(rng.draw()));
+        let done = tokio::join!(
+            round.teller(a),
+            round.teller(b),
+            round.auditor(c),
+            round.reader(d),
+            round.clerk(e),
+            round.inspector(f)
+        );
+        let is_answered = [done.0, done.1, done.2, done.3, done.4, done.5].iter().all(Option::is_some)
             && round.close(&mut rng).await.is_some();
         if is_answered && stage.strikes.get() == strikes {
             stage.note(&format!("bank-{number} is judged"));
@@ -120,6 +128,39 @@ impl Round<'_> {
                     .set(Some(format!("counter {name} is {count}, after the other one has shown {last}")));
             }
             last = count;
+        }
+        Some(())
+    }
+
+    /// Raises the lines of the ledger in their order. Long pipelines run at one moment, and short ones in steps.
+    async fn clerk(&self, mut rng: Rng) -> Option<()> {
+        let stream = &mut self.connect(&mut rng).await?;
+        for step in 1..=STEPS {
+            let lines = (0..ACCOUNTS).cycle().take(ACCOUNTS as usize * [1, 5][step % 2]);
+            call(
+                stream,
+                &Vec::from_iter(lines.map(|line| format!("INCR {}", self.key(format!("line{line}"))))),
+            )
+            .await?;
+            call(stream, &[format!("MSET {} {step} {} {step}", self.key("left"), self.key("right"))]).await?;
+        }
+        Some(())
+    }
+
+    async fn inspector(&self, mut rng: Rng) -> Option<()> {
+        let stream = &mut self.connect(&mut rng).await?;
+        let names = ["left".into(), "right".into()]
+            .into_iter()
+            .chain((0..ACCOUNTS).map(|line| format!("line{line}")));
+        let read = [format!("MGET {}", Vec::from_iter(names.map(|name| self.key(name))).join(" "))];
+        for _ in 0..3 * STEPS {
+            let seen = numbers(&call(stream, &read).await?);
+            let [left, right, lines @ ..] = &seen[..] else { return None };
+            if left != right || !lines.iter().rev().is_sorted() || lines[0] - lines[lines.len() - 1] > 1 {
+                self.fault.set(Some(format!(
+                    "MGET has read the pair {left} and {right}, and the ledger {lines:?}"
+                )));
+            }
         }
         Some(())
     }

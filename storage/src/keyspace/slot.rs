@@ -45,6 +45,12 @@ impl SlotState {
     pub fn is_plain(&self) -> bool {
         self.ownership == Ownership::Serving && self.flags == 0
     }
+    /// Notes that a key has changed.
+    #[doc(hidden)]
+    #[inline]
+    pub fn count_write(&mut self) {
+        self.writes = self.writes.wrapping_add(1);
+    }
 }
 
 #[repr(C, align(64))]

@@ -77,7 +77,8 @@ pub fn admit_as(
         // It will run at another node, whose state counts.
         return Ok(());
     }
-    if is_queued || (flags | queued_flags(session, spec)) & flag::DENYOOM != 0 {
+    if is_queued && !session.in_implicit_multi() || (flags | queued_flags(session, spec)) & flag::DENYOOM != 0
+    {
         let room = evict::make_room(context);
         // Another region has accepted these changes, and they may be deletions.
         if !(session.is_region_link && spec.has(flag::ADMIN)) || context.status.is_room_coming {
@@ -275,8 +276,11 @@ fn is_local_read(session: &Session, flags: u64) -> bool {
 
 /// As [`route`], for a transaction that holds its slots: it runs unless they are lost.
 pub(super) fn route_held(context: &ExecContext, slots: &[Slot]) -> Result<Route, Error> {
-    let owns_all =
-        |view: &ClusterView| slots.iter().all(|s| view.owner(*s).is_some_and(|o| o.id == view.myself));
+    let has_keys = |view: &ClusterView, slot: Slot| {
+        view.owner(slot).is_some_and(|owner| owner.id == view.myself)
+            || view.hint(slot).is_some_and(|hint| hint.to == view.myself)
+    };
+    let owns_all = |view: &ClusterView| slots.iter().all(|slot| has_keys(view, *slot));
     match context.status.has_lease && context.cluster.is_some_and(owns_all) {
         true => Ok(Route::Here),
         false => Err(Error::CLUSTER_DOWN),

@@ -71,7 +71,7 @@ pub fn of_command<'a>(args: Args<'a>) -> Option<&'a [u8]> {
     }
 }
 
-fn slots_of(bytes: &[u8]) -> Option<Vec<Slot>> {
+pub(super) fn slots_of(bytes: &[u8]) -> Option<Vec<Slot>> {
     bytes.as_chunks().0.iter().map(|number| Slot::new(u16::from_le_bytes(*number))).collect()
 }
 

@@ -234,6 +234,11 @@ pub trait Host {
     /// Sends the messages of a write, with no other between them. Its slots are locked.
     #[doc(hidden)]
     fn publish_together(&mut self, _messages: &[Published]) {}
+    /// The verbs of CLUSTER HOP that need the node. `args` begins with the verb.
+    #[doc(hidden)]
+    fn run_hop(&mut self, _args: Args, _session: &mut Session) -> Result<(), Error> {
+        Err(Error::Syntax)
+    }
     /// The offset up to which writes have run.
     #[doc(hidden)]
     fn stream_end(&self) -> u64 {

@@ -9,7 +9,10 @@ use super::command_context::{Cx, Waiting};
 use super::locks::{Locks, ascending};
 use super::session::Face;
 use super::waiting::Wanted;
-use super::{Outcome, conclude, decision, exec, keys, lend, paused, run_one, run_resolved, transaction};
+use super::{
+    Outcome, conclude, decision, exec, implicit, keys, lend, paused, run_one, run_resolved, transaction,
+    version,
+};
 use crate::keys::waiters::Nothing;
 use crate::keys::{Keys, SLOT_AWAITS_HOLD, SLOT_HELD};
 use crate::spec::{FlowCommand, Handler, flag};
@@ -63,8 +66,13 @@ pub fn refuse(session: &Session, flags: u64, args: Args, error: &Error, out: &mu
         encode_command(args, &mut text);
     }
     out.raw(&[format!("!{}\r\n", text.len()).as_bytes(), &text, b"\r\n"].concat());
-    // These two are about one key or one script: what stands behind them may run.
-    if matches!(&*error.code(), "ASK" | "NOSCRIPT") { Outcome::Done } else { Outcome::Close }
+    match &*error.code() {
+        // Each client has one command on this link.
+        _ if session.next_shared_wait.is_some() => Outcome::Done,
+        // These two are about one key or one script: what stands behind them may run.
+        "ASK" | "NOSCRIPT" if !session.is_ordered => Outcome::Done,
+        _ => Outcome::Close,
+    }
 }
 
 /// Whether a command of a router passes no gate: CLUSTER HOP asks those that matter to it, and for EXEC it has asked them.
@@ -119,6 +127,9 @@ pub(super) fn run(
     }
     match (args[2], &args[3..]) {
         (b"MARK", []) => session.marks_refusals = true,
+        (b"ORDERED", []) => session.is_ordered = true,
+        (b"BEGIN", []) => implicit::begin(session),
+        (b"VERSION", [slots]) => return version::run(context, slots, out),
         (b"OWNERS", []) => {
             out.int(context.cluster.map_or(0, owners));
             return Ok(Outcome::Done);
@@ -179,7 +190,7 @@ pub(super) fn run(
             session.never_waits = false;
             return outcome;
         }
-        _ => return Err(Error::Syntax),
+        _ => context.host.run_hop(&args[2..], session)?,
     }
     out.ok();
     Ok(Outcome::Done)
@@ -235,8 +246,12 @@ fn hold(
     }
     // Also where only watched keys are here.
     admission::route(context, session, &[], flag::WRITE)?;
-    let route = admission::route(context, session, &slots, flags & !flag::ASKING)?;
     let view = context.cluster.ok_or(Error::CLUSTER_DOWN)?;
+    let route = match session.in_implicit_multi() && !view.hints.is_empty() {
+        // `implicit::check` routes each command.
+        true => Route::Here,
+        false => admission::route(context, session, &slots, flags & !flag::ASKING)?,
+    };
     let all = match flags & flag::WHOLE_DB != 0 {
         true => &view.me().slots[..],
         false => &[],
@@ -271,9 +286,9 @@ fn admit(context: &mut ExecContext, session: &Session, hop: &Spec) -> Result<(u6
     if multi.is_aborted {
         return Err(exec::ABORTED);
     }
-    // The client of a command on copies need not have the right to EXEC.
+    // A client that has sent no MULTI need not have the right to EXEC.
     let exec = context.engine.table.declared(b"exec").expect("EXEC is declared");
-    let exec = if multi.lending.is_some() { hop } else { exec };
+    let exec = if multi.lending.is_some() || multi.is_implicit { hop } else { exec };
     let abort = |error: Error| if is_misplaced(&error) { error } else { super::abort(&error) };
     admission::admit(context, session, exec, &[b"exec"]).map_err(abort)?;
     session.check_queue().map_err(abort)?;
@@ -290,6 +305,9 @@ fn check<'g>(
     out: &mut Reply,
 ) -> Result<Option<Outcome>, Error> {
     exec::check_moves(context, session, keys, route, slots)?;
+    if session.in_implicit_multi() {
+        implicit::check(context, session, keys)?;
+    }
     if transaction::is_watch_broken(session, keys) {
         out.null_array();
         return Ok(Some(Outcome::Done));

@@ -13,6 +13,8 @@ pub mod exec_context;
 pub mod fast_path;
 pub mod hop;
 #[doc(hidden)]
+pub mod implicit;
+#[doc(hidden)]
 pub mod lend;
 pub mod locks;
 pub mod mirror;
@@ -27,6 +29,7 @@ pub mod session;
 pub mod sharing;
 mod split;
 pub mod transaction;
+mod version;
 pub(crate) mod waiting;
 
 use crate::keys::{Keys, SLOT_HELD, blocking};

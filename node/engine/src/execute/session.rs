@@ -75,6 +75,11 @@ pub struct Session {
     pub is_sent_on: bool,
     /// CLUSTER HOP MARK or REGION HOME MARK was sent: commands that did not run are marked.
     pub marks_refusals: bool,
+    /// CLUSTER HOP ORDERED was sent: nothing runs behind a command that gets ASK.
+    pub(crate) is_ordered: bool,
+    /// CLUSTER HOP SHARE was sent: the blocked commands of many clients wait side by side. The next one gets this id.
+    #[doc(hidden)]
+    pub next_shared_wait: Option<u64>,
     /// A blocking command answers at once, as in a transaction.
     pub(crate) never_waits: bool,
     pub reply_mode: ReplyMode,
@@ -167,6 +172,8 @@ impl Session {
             has_router: false,
             is_sent_on: false,
             marks_refusals: false,
+            is_ordered: false,
+            next_shared_wait: None,
             never_waits: false,
             reply_mode: ReplyMode::On,
             subscriptions: [0; 3],
@@ -362,6 +369,8 @@ impl Session {
             has_router: self.has_router,
             is_sent_on: self.is_sent_on,
             marks_refusals: self.marks_refusals,
+            is_ordered: self.is_ordered,
+            next_shared_wait: self.next_shared_wait,
             never_waits: self.never_waits,
             reply_mode: self.reply_mode,
             subscriptions: self.subscriptions,
@@ -424,6 +433,10 @@ impl Session {
         self.multi.is_some()
     }
 
+    pub(super) fn in_implicit_multi(&self) -> bool {
+        self.multi.as_ref().is_some_and(|multi| multi.is_implicit)
+    }
+
     /// Its transaction, or forgetting the keys that it watches, would make others wait.
     pub fn has_long_transaction(&self) -> bool {
         const WATCHED_MAX: usize = 2048; // a choice: some hundred microseconds
@@ -442,6 +455,7 @@ impl Session {
             || self.is_replica
             || self.is_primary_link
             || self.is_from_region
+            || self.next_shared_wait.is_some()
             || self.importing.is_some();
         !is_told && !is_link && !self.in_multi() && self.watches.is_none()
     }
@@ -473,6 +487,8 @@ pub struct Multi {
     pub(super) pin: Option<std::panic::AssertUnwindSafe<Box<dyn Send + Sync>>>,
     /// Says at which stamp all parts of the transaction count (B4).
     pub(super) label: Option<Vec<u8>>,
+    /// A router has begun it for commands that were sent without MULTI: see [`super::implicit`].
+    pub(super) is_implicit: bool,
     /// The commands are a router's own.
     pub(super) lending: Option<Box<Lending>>,
     /// It is a part of a transaction whose decision outlives a node: see [`super::decision`].

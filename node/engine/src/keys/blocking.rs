@@ -31,7 +31,7 @@ pub fn enqueue(
     mailbox: &Arc<dyn Mailbox>,
 ) -> Arc<Waiter> {
     let waiter = Arc::new(Waiter {
-        session: session.id,
+        session: session.next_shared_wait.unwrap_or(session.id),
         spec,
         args: request.args.unwrap_or_else(|| args.iter().map(|a| a.to_vec()).collect()),
         db: keys.db,

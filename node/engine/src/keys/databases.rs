@@ -28,7 +28,9 @@ impl<'g> Keys<'g> {
         for db in all {
             self.note_flush(db, keyspace.occupied(db, Slot::default()));
             for slot in keyspace.occupied(db, Slot::default()) {
-                if let Some(table) = self.locks.guard(slot).db_mut(db).take_table() {
+                let guard = self.locks.guard(slot);
+                guard.state_mut().count_write();
+                if let Some(table) = guard.db_mut(db).take_table() {
                     self.effects.garbage.push(Box::new(table));
                 }
             }

@@ -1021,6 +1021,8 @@ impl<'g> Keys<'g> {
     pub(crate) fn changed_quietly(&mut self, key: &[u8], count: u64) {
         self.effects.dirty += count;
         if count > 0 {
+            let at = self.place(key);
+            self.locks.guard_at(at).state_mut().count_write();
             self.note_for_feeds(key, None);
         }
     }
@@ -1032,17 +1034,24 @@ impl<'g> Keys<'g> {
         if self.is_noted {
             self.note_change(key);
         }
-        if self.locks.guard_at(at).state().side.is_some() {
+        let state = self.locks.guard_at(at).state_mut();
+        state.count_write();
+        if state.side.is_some() {
             self.tell_side(at, key);
         }
     }
 
     /// Lets those who wait for a key look again, where nothing changed for anybody else.
     pub fn serve_waiters(&mut self, key: &[u8]) {
-        let (slot, db) = (Slot::of_key(key), self.db);
-        if self.locks.guard(slot).state().side.is_some() && self.side(slot).has_waiters(db, key) {
-            self.effects.ready.push((db, key.to_vec()));
+        if self.is_awaited(key) {
+            self.effects.ready.push((self.db, key.to_vec()));
         }
+    }
+
+    /// Whether a client is blocked on a key.
+    pub(crate) fn is_awaited(&mut self, key: &[u8]) -> bool {
+        let (slot, db) = (Slot::of_key(key), self.db);
+        self.locks.guard(slot).state().side.is_some() && self.side(slot).has_waiters(db, key)
     }
 
     #[cold]

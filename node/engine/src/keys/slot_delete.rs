@@ -145,6 +145,7 @@ fn remove(engine: &Engine, guard: &mut SlotGuard<'_>, db: u16, keys: &[&[u8]], u
         }
     }
     if args.len() > 1 {
+        guard.state_mut().count_write();
         super::indexing::forget(engine, guard.slot(), db, &args[1..]);
         unit.push(db, &args);
     }

@@ -41,7 +41,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.ok()
 }
 
-/// `CLUSTER SUBSCRIBERS COUNT channel | PATTERNS | JOIN`
+/// `CLUSTER SUBSCRIBERS COUNT channel | PATTERNS | JOIN | READS router`
 pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     match cx.args[2..] {
@@ -56,6 +56,11 @@ pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         [b"JOIN"] => {
             cx.host.client.is_listener.store(true, Ordering::Relaxed);
+            cx.out.ok();
+        }
+        [b"READS", router] => {
+            let router = proto::NodeId::from_hex(router).ok_or(Error::Syntax)?;
+            cx.shared().tracking.add_listener(router, cx.session.id);
             cx.out.ok();
         }
         _ => return Err(Error::Syntax),

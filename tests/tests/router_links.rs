@@ -1,0 +1,91 @@
+//! What the clients of a router cost other nodes. The keys `b`, `c` and `a` are at the nodes 0, 1 and 2.
+
+use crate::router_order::{routers, send};
+use tests::Client;
+
+#[test]
+fn blocked_clients_share_links_and_are_served_in_their_order() {
+    let routers = routers();
+    let mut waiting = Vec::from_iter((0..40).map(|_| routers.client(0)));
+    for (count, client) in (1..).zip(&mut waiting) {
+        send(client, &format!("BLPOP a {{a}}{count} 0;"));
+        routers.count_blocked(2, &count.to_string());
+    }
+    let links = routers.nodes[2].client().text("CLIENT LIST").matches("cmd=blpop").count();
+    assert!((1..10).contains(&links), "{links}");
+    assert_eq!(routers.client(0).run("BLPOP a 0.01"), "(nil)");
+    waiting.remove(0);
+    routers.count_blocked(2, "39");
+    routers.client(1).ok(&format!("RPUSH a{}", String::from_iter((0..39).map(|job| format!(" {job}")))));
+    for (job, client) in waiting.iter_mut().enumerate() {
+        assert_eq!(client.receive_text(), format!("a {job}"));
+    }
+}
+
+/// Turns tracking on, and waits until the router hears both other nodes.
+fn track(client: &mut Client) {
+    client.ok("HELLO 3");
+    client.ok("CLIENT TRACKING ON");
+    assert_eq!([client.receive_text(), client.receive_text()], ["invalidate (nil)"; 2]);
+}
+
+#[test]
+fn an_owner_tells_a_router_only_of_what_its_caching_clients_have_read() {
+    let routers = routers();
+    let (mut cache, owner) = (routers.client(0), &routers.nodes[2].server);
+    track(&mut cache);
+    routers.client(0).ok("GET {a}other");
+    cache.ok("GET a");
+    cache.try_call(&["EVAL_RO", "return redis.call('GET', '{a}undeclared')", "1", "a"]).unwrap();
+    assert_eq!([owner.info("tracking_total_keys"), owner.info("tracking_total_prefixes")], ["2", "0"]);
+    for key in ["a", "{a}undeclared"] {
+        owner.run(&format!("MSET {{a}}other 1 {key} 1"));
+        assert_eq!(cache.receive_text(), format!("invalidate {key}"));
+    }
+}
+
+#[test]
+fn a_cache_drops_a_missing_key_whose_slot_moves() {
+    let routers = routers();
+    let mut cache = routers.client(0);
+    track(&mut cache);
+    cache.ok("MGET a c");
+    let target = routers.nodes[1].client().run("CLUSTER MYID");
+    routers.nodes[2].client().ok(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {target}"));
+    assert_eq!(cache.receive_text(), "invalidate a");
+}
+
+#[test]
+fn no_touch_reaches_the_owner() {
+    let routers = routers();
+    let mut client = routers.client(0);
+    client.ok("SET a 1");
+    let payload = client.ok("DUMP a");
+    client
+        .try_call(&[
+            b"RESTORE",
+            &b"a"[..],
+            b"0",
+            payload.as_bytes().unwrap(),
+            b"REPLACE",
+            b"IDLETIME",
+            b"9000",
+        ])
+        .unwrap();
+    for (switch, is_touched) in [("ON", false), ("OFF", true)] {
+        client.ok(&format!("CLIENT NO-TOUCH {switch}"));
+        client.ok("GET a");
+        client.ok("MGET a b");
+        assert_eq!(client.ok("OBJECT IDLETIME a").as_int().unwrap() < 5000, is_touched);
+    }
+}
+
+#[test]
+fn a_blocked_client_that_leaves_behind_a_long_pipeline_takes_nothing() {
+    let routers = routers();
+    let mut waiting = routers.client(0);
+    send(&mut waiting, &format!("BLPOP a 0;{}", "INCR b;".repeat(5000)));
+    routers.count_blocked(2, "1");
+    drop(waiting);
+    routers.count_blocked(2, "0");
+}
