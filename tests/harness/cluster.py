@@ -6,7 +6,7 @@ from functools import partial
 from typing import Self
 
 from .checks import PATIENCE_S, check, wait
-from .paths import SERVER
+from .paths import BINARIES, SERVER
 from .ports import HOST, free_port
 from .resp import Word
 from .server import Server, start_together
@@ -48,6 +48,14 @@ class Cluster:
         check(is_covered, f"cluster create: {done.stdout}{done.stderr}")
         self.wait_ok()
         return done.stdout
+
+    def create_shards(self, count: int) -> None:
+        """Forms the cluster with shoal-cli, which can also make fewer than three shards."""
+        addresses, replicas = [f"{HOST}:{node.port}" for node in self.nodes], len(self.nodes) // count - 1
+        command = [f"{BINARIES}/shoal-cli", "cluster", "create", *addresses, "--replicas", str(replicas), "--yes"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
+        check(done.returncode == 0, f"cluster create: {done.stdout}{done.stderr}")
+        self.wait_ok()
 
     def add_node(self) -> Server:
         """Starts one more node. It has not met the others."""

@@ -138,3 +138,11 @@ def draw(seed: int) -> Program:
         # Each order must end the wait.
         if all(mode.has("HELLO") for mode in modes[:2]) and not program.has("FLUSHDB", "SELECT", "HELLO", "RESET"):
             return program
+
+
+def draw_on_keys(seed: int) -> Program:
+    """Longer pipelines of short commands, for routers. One connection mostly writes, and the other mostly reads."""
+    dice = random.Random(seed)
+    reads = [step(text) for text in ("GET a", "GET b", "GET c", "MGET a b c", "MGET c a", "EXISTS a b c")]
+    writes = [*(step(f"INCR {key}", key) for key in "abcabc"), step("MSET a 5 b 5 c 5", "abc"), step("DEL a c", "ac")]
+    return Program([step("PING")] * 2, [dice.choices(4 * writes + reads, k=4), dice.choices(4 * reads + writes, k=4)])

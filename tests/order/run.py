@@ -12,7 +12,7 @@ from contextlib import ExitStack
 
 from compare import explains
 from programs import Program, draw
-from runs import Outcome, run_at_once, run_in_order
+from runs import Outcome, Target, run_at_once, run_in_order
 
 from harness import SERVER, Server
 
@@ -42,15 +42,19 @@ def main() -> None:
     raise SystemExit(failed > 0)
 
 
-def holds(seed: int, runs: int, redis: Server, servers: dict[str, Server]) -> bool:
-    program, dice = draw(seed), random.Random(seed)
+def outcomes_at(redis: Server, program: Program) -> list[Outcome]:
     orders = set(itertools.permutations(number for number, steps in enumerate(program.steps) for _ in steps))
     with redis.client() as judge:
-        allowed = [outcome for order in sorted(orders) if (outcome := run_in_order(redis.port, judge, program, order))]
+        return [outcome for order in sorted(orders) if (outcome := run_in_order(redis.port, judge, program, order))]
+
+
+def holds(seed: int, runs: int, redis: Server, servers: dict[str, Server]) -> bool:
+    program, dice = draw(seed), random.Random(seed)
+    allowed = outcomes_at(redis, program)
     for setup, server in servers.items():
         with server.client() as judge:
             for _ in range(runs):
-                seen = run_at_once(server.port, judge, program, dice)
+                seen = run_at_once(Target([server.port]), judge, program, dice)
                 if not any(explains(program, outcome, seen) for outcome in allowed):
                     print(f"--seed {seed} --programs 1 fails with {setup}")
                     show(program, seen)

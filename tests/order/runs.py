@@ -2,7 +2,7 @@
 
 import random
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 
@@ -14,6 +14,16 @@ from harness.resp import Reply
 # The number of a connection, and that of one of its steps.
 StepId = tuple[int, int]
 PING = step("PING")
+# In the names of keys and channels that no program uses. Their messages do not count.
+FENCE = b"fence"
+
+
+@dataclass(frozen=True)
+class Target:
+    """The port for each connection of a program, and a function that returns when no message is between two nodes."""
+
+    ports: list[int]
+    settle: Callable[[], None] = lambda: None
 
 
 @dataclass
@@ -63,9 +73,11 @@ class Link(Client):
                 case [b"invalidate", keys] | [b"message", b"__redis__:invalidate", keys]:
                     for key in keys if isinstance(keys, list) else [b"all"]:
                         assert isinstance(key, bytes)
-                        self.pushes.append(Push(frame + key.decode(), True, len(self.replies)))
+                        if FENCE not in key:
+                            self.pushes.append(Push(frame + key.decode(), True, len(self.replies)))
                 case [b"message" | b"pmessage", *rest]:
-                    self.pushes.append(Push(f"{frame}{rest}", False, len(self.replies)))
+                    if FENCE.decode() not in str(rest):
+                        self.pushes.append(Push(f"{frame}{rest}", False, len(self.replies)))
                 # Other checks compare the texts of errors, and HELLO names the server.
                 case Error() as error:
                     return error.split()[0]
@@ -74,14 +86,15 @@ class Link(Client):
 
 
 @contextmanager
-def prepared(port: int, judge: Client, program: Program) -> Iterator[list[Link]]:
+def prepared(target: Target, judge: Client, program: Program) -> Iterator[list[Link]]:
     judge.calls(step("FLUSHALL; MSET a 0 b 0 c 0").commands)
     if program.has("e"):
         judge.call("SET", "e", 7, "PX", 1)
         while judge.call("KEYS", "e"):
             pass
+    target.settle()
     with ExitStack() as stack:
-        links = [stack.enter_context(Link(port)) for _ in program.modes]
+        links = [stack.enter_context(Link(target.ports[number % len(target.ports)])) for number in range(len(program.modes))]
         first = str(links[0].call("CLIENT", "ID"))
         for link, mode in zip(links, program.modes, strict=True):
             link.ask(step(str(mode).replace("FIRST", first)))
@@ -107,7 +120,7 @@ def run_in_order(port: int, judge: Client, program: Program, order: tuple[int, .
 
     done: list[StepId] = []
     blocked: tuple[Link, Step] | None = None
-    with prepared(port, judge, program) as links:
+    with prepared(Target([port]), judge, program) as links:
         for number in order:
             link, known = links[number], [len(other.pushes) for other in links]
             if blocked and link is blocked[0]:
@@ -135,10 +148,10 @@ def run_in_order(port: int, judge: Client, program: Program, order: tuple[int, .
         return outcome_of(judge, links, {(early, late) for at, late in enumerate(done) for early in done[:at]})
 
 
-def run_at_once(port: int, judge: Client, program: Program, dice: random.Random) -> Outcome:
+def run_at_once(target: Target, judge: Client, program: Program, dice: random.Random) -> Outcome:
     """Sends drawn parts of the connections' steps, with pauses. Now and then it waits for a connection's replies."""
     sent, precedes = [0 for _ in program.steps], set[tuple[StepId, StepId]]()
-    with prepared(port, judge, program) as links:
+    with prepared(target, judge, program) as links:
 
         def receive(number: int, may_block: bool) -> None:
             link = links[number]
@@ -160,4 +173,5 @@ def run_at_once(port: int, judge: Client, program: Program, dice: random.Random)
                 receive(dice.randrange(len(links)), False)
         for number in range(len(links)):
             receive(number, True)
+        target.settle()
         return outcome_of(judge, links, precedes)
