@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""The tests of go-redis and Predis, as their authors wrote them, against one Shoal server and through the router of three shards.
+"""The tests of go-redis, Predis and redis-rb, as their authors wrote them. Each library reaches Shoal in some of these ways:
+
+    server           one server
+    router           the router of three shards
+    former-primary   a node of one shard with `port-face plain`, which a planned failover has made a replica
+    balancer         the three routers of such a shard, behind HAProxy with round robin
 
 `known/LIBRARY-WAY.txt` lists the tests that fail, one on each line, in groups under a comment with the reason. The lists may only
 shrink. The check fails if a test fails that is not listed, if a listed test does not fail, or if too few tests have run.
@@ -8,7 +13,8 @@ A line that begins with "? " names a test whose result depends on chance. It may
 A test that fails and is not listed runs against Redis 8.8 with the modules of Redis Stack. What fails there too does not count.
 Some tests measure time, so run this on a machine that has nothing else to do.
 
-The suites use fixed ports, so they run in a network namespace. The script needs the right to make one, Go and PHPUnit 9.
+The suites use fixed ports, so they run in a network namespace. The script needs the right to make one, Go, PHPUnit 9,
+Ruby with Mocha, and HAProxy.
 """
 
 import argparse
@@ -17,17 +23,19 @@ import sys
 import tempfile
 import time
 from collections.abc import Collection
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import go_redis
 import predis
-from suite import PORT, Results
+import redis_rb
+from suite import Results
 
 from harness import SERVER, Failure, Server, check, peers, raise_loopback, skip
-from harness.suites import Router, own_network
+from harness.suites import Router, balanced_routers, former_primary, own_network
 
-SUITES = {"go-redis": go_redis.SUITE, "predis": predis.SUITE}
-WAYS = ["server", "router"]
+SUITES = {"go-redis": go_redis.SUITE, "predis": predis.SUITE, "redis-rb": redis_rb.SUITE}
+WAYS = ["server", "router", "former-primary", "balancer"]
 KNOWN = Path(__file__).resolve().with_name("known")
 BY_CHANCE = "? "
 OPTIONS = ["--bind", "127.0.0.1", "-::1", "--enable-debug-command", "yes"]
@@ -37,17 +45,22 @@ WHY_LENGTH_MAX = 600
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--library", choices=SUITES, help="only this library")
-    parser.add_argument("--way", choices=WAYS, help="only one server, or only the router")
+    parser.add_argument("--library", choices=SUITES, action="append", help="only this library; may be repeated")
+    parser.add_argument("--way", choices=WAYS, help="only this way")
     parser.add_argument("--print", action="store_true", help="print the failures that count as a list, and ignore the lists")
     parser.add_argument("--inside", metavar="PLACE", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.inside:
         raise_loopback()
         act = print_failures if arguments.print else passes
-        verdicts = [act(arguments.library, arguments.inside, way) for way in WAYS if arguments.way in (None, way)]
+        # `fetch_and_run` has named it last.
+        library = arguments.library[-1]
+        ways = [arguments.way] if arguments.way else SUITES[library].ways
+        verdicts = [act(library, arguments.inside, way) for way in ways]
     else:
-        verdicts = [fetch_and_run(library) for library in SUITES if arguments.library in (None, library)]
+        libraries = arguments.library or SUITES
+        verdicts = [fetch_and_run(library) for library in libraries if arguments.way in (None, *SUITES[library].ways)]
+        check(verdicts, f"no chosen library has the way {arguments.way}")
     return 0 if all(verdicts) else 1
 
 
@@ -111,18 +124,22 @@ def run_on(way: str, library: str, place: str, names: Collection[str] | None) ->
     """Runs the named tests, or all, against new servers."""
     if names is not None and not names:
         return {}
-    with server_for(way) as server:
+    with server_for(way, SUITES[library].port) as server:
         results = SUITES[library].run(place, names)
         check(server.is_running(), f"{library}, {way}: a server has ended")
     return results
 
 
-def server_for(way: str) -> Server | Router:
+def server_for(way: str, port: int) -> AbstractContextManager[Server | Router]:
     if way == "router":
-        return Router(PORT)
+        return Router(port)
+    if way == "former-primary":
+        return former_primary(port, *OPTIONS)
+    if way == "balancer":
+        return balanced_routers(port, *OPTIONS)
     if way == "server":
-        return Server(SERVER, *OPTIONS, port=PORT)
-    redis = Server(*redis_command() or (), *OPTIONS, port=PORT)
+        return Server(SERVER, *OPTIONS, port=port)
+    redis = Server(*redis_command() or (), *OPTIONS, port=port)
     redis.environment["LD_LIBRARY_PATH"] = str(peers.STACK)
     return redis
 

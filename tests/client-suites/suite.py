@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
-# Both suites look for their server here.
+# Most suites look for their server here.
 PORT = 6379
 # A whole suite takes a few minutes on a busy machine.
 RUN_S = 900
@@ -16,7 +16,7 @@ Results = dict[str, str | None]
 class Suite:
     """`fetch` fills an empty folder and may use the network. It returns the place of the tests.
 
-    `run` takes that place and the names of tests, or None for all, and runs them against `PORT`.
+    `run` takes that place and the names of tests, or None for all, and runs them against `port`.
     """
 
     version: str
@@ -25,3 +25,6 @@ class Suite:
     run: Callable[[str, Collection[str] | None], Results]
     # A little below the number of tests that run. Fewer mean that the suite has stopped early or skips too much.
     tests_min: int
+    # The set-ups that the suite runs against. `run.py` describes them.
+    ways: tuple[str, ...] = ("server", "router")
+    port: int = PORT

@@ -1,20 +1,28 @@
-"""For the checks that run the test suites of client libraries: their sources, a network of their own, and a router."""
+"""For the checks that run the test suites of client libraries: their sources, a network of their own, and clusters."""
 
 import os
 import subprocess
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
-from .checks import check
+from .checks import check, wait
+from .client import TextClient
 from .cluster import Cluster
-from .ports import free_port
+from .paths import SERVER
+from .ports import HOST, free_port
+from .resp import Word
+from .server import Server
 from .skips import skip
 
 DEBIAN = "trixie"
 DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 # Redis's default. No node fails here, and a busy machine must not make it seem so.
 NODE_TIMEOUT_MS = 15_000
+# Only root has this folder in PATH.
+HAPROXY = "/usr/sbin/haproxy"
 
 
 def run(*command: object, cwd: str | None = None, **variables: str) -> str:
@@ -87,3 +95,47 @@ class Router:
 
     def is_running(self) -> bool:
         return self.cluster.running() == self.cluster.nodes
+
+
+@contextmanager
+def former_primary(port: int, *options: Word) -> Iterator[Server]:
+    """The node at `port` was the primary of one shard, and is a replica after a planned failover."""
+    with _one_shard(port, *options) as cluster:
+        old, new, _ = cluster.nodes
+        check(cluster.primaries() == [old], "the first node is not the primary")
+        new.call("CLUSTER", "FAILOVER")
+        wait("the failover", lambda: cluster.primaries() == [new])
+        cluster.wait_ok()
+        yield old
+
+
+@contextmanager
+def balanced_routers(port: int, *options: Word) -> Iterator[Server]:
+    """HAProxy at `port` gives connections to the three routers of one shard in turn. Yields the primary."""
+    with _one_shard(free_port(), *options) as cluster:
+        lines = ["global", "maxconn 400", "nbthread 1", "listen routers", f"bind {HOST}:{port}", "balance roundrobin"]
+        lines += [f"timeout {kind} 1h" for kind in ("connect", "client", "server")]
+        lines += [f"server {node.port} {HOST}:{cluster.open_router(node)}" for node in cluster.nodes]
+        configuration = Path(cluster.nodes[0].home, "haproxy.cfg")
+        configuration.write_text("\n".join(lines) + "\n")
+        with subprocess.Popen([HAPROXY, "-f", configuration]) as balancer:
+            try:
+                wait("HAProxy to listen", lambda: TextClient(port)).close()
+                yield cluster.nodes[0]
+            finally:
+                balancer.kill()
+
+
+@contextmanager
+def _one_shard(port: int, *options: Word) -> Iterator[Cluster]:
+    """Three nodes with `port-face plain`, the first at `port`. They share users, since tests create theirs at one node."""
+    cluster = Cluster(3, ["--port-face", "plain", *options], NODE_TIMEOUT_MS)
+    first = cluster.nodes[0]
+    first.port = first.command[first.command.index("--port") + 1] = port
+    with cluster:
+        addresses = [f"{HOST}:{node.port}" for node in cluster.nodes]
+        run(Path(SERVER).with_name("shoal-cli"), "cluster", "create", *addresses, "--replicas", 2, "--yes")
+        cluster.wait_ok()
+        wait("shared users", lambda: first.call("CONFIG", "SET", "cluster-share-users-and-functions", "yes"))
+        yield cluster
+        check(cluster.running() == cluster.nodes, "a node has ended")

@@ -1,0 +1,31 @@
+# Runs the tests of redis-rb, each with a time limit, and writes the results as JSON for redis_rb.py.
+#
+# usage: ruby redis_rb.rb REPORT [OPTIONS OF MINITEST]
+require "json"
+require "timeout"
+require "helper"
+
+module Recorded
+  # Some tests wait for a message without a limit of their own.
+  LIMIT_S = 20
+  REPORT = ARGV.shift
+  RESULTS = {}
+
+  # No StandardError, so that the library does not rescue it.
+  class TooSlow < Exception; end
+
+  # Minitest calls this around a test with its set-up, and around each teardown.
+  def capture_exceptions(&block)
+    super { Timeout.timeout(LIMIT_S, TooSlow, "no result in #{LIMIT_S} s", &block) }
+  end
+
+  def run
+    result = super
+    RESULTS["#{self.class}##{name}"] = failure && failure.message.dup.force_encoding("UTF-8").scrub unless skipped?
+    result
+  end
+end
+
+Minitest::Test.prepend(Recorded)
+Minitest.after_run { File.write(Recorded::REPORT, JSON.generate(Recorded::RESULTS)) }
+Dir["./test/{redis,distributed}/*_test.rb"].sort.each { |file| require file }
