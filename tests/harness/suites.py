@@ -11,7 +11,6 @@ from typing import Self
 from .checks import check, wait
 from .client import TextClient
 from .cluster import Cluster
-from .paths import SERVER
 from .ports import HOST, free_port
 from .resp import Word
 from .server import Server
@@ -133,9 +132,7 @@ def _one_shard(port: int, *options: Word) -> Iterator[Cluster]:
     first = cluster.nodes[0]
     first.port = first.command[first.command.index("--port") + 1] = port
     with cluster:
-        addresses = [f"{HOST}:{node.port}" for node in cluster.nodes]
-        run(Path(SERVER).with_name("shoal-cli"), "cluster", "create", *addresses, "--replicas", 2, "--yes")
-        cluster.wait_ok()
+        cluster.create_shards(1)
         wait("shared users", lambda: first.call("CONFIG", "SET", "cluster-share-users-and-functions", "yes"))
         yield cluster
         check(cluster.running() == cluster.nodes, "a node has ended")

@@ -1,7 +1,8 @@
 //! What the clients of a router cost other nodes. The keys `b`, `c` and `a` are at the nodes 0, 1 and 2.
 
+use crate::one_server::Routers;
 use crate::router_order::{routers, send};
-use tests::Client;
+use tests::{Client, Cluster};
 
 #[test]
 fn blocked_clients_share_links_and_are_served_in_their_order() {
@@ -88,4 +89,39 @@ fn a_blocked_client_that_leaves_behind_a_long_pipeline_takes_nothing() {
     routers.count_blocked(2, "1");
     drop(waiting);
     routers.count_blocked(2, "0");
+}
+
+#[test]
+fn a_client_may_write_a_large_pipeline_before_it_reads() {
+    let routers = routers();
+    let (mut client, value) = (routers.client(0), "v".repeat(100_000));
+    for _ in 0..1000 {
+        client.send(&["SET", "a", &value]).unwrap();
+        client.send(&["GET", "a"]).unwrap();
+    }
+    for _ in 0..1000 {
+        assert_eq!([client.receive_text().len(), client.receive_text().len()], [2, value.len()]);
+    }
+}
+
+#[test]
+fn a_router_that_shuts_down_loses_no_job_of_its_blocked_clients() {
+    let routers = Routers::of(Cluster::new().replicas(2).args(&["--cluster-node-timeout", "60000"]));
+    let consume = |mut client: Client| {
+        std::thread::spawn(move || {
+            std::iter::from_fn(|| client.try_call(&["BLPOP", "jobs", "0"]).ok()).count()
+        })
+    };
+    let consumers = Vec::from_iter((0..20).map(|_| consume(routers.client(2))));
+    routers.count_blocked(0, "20");
+    let (mut producer, mut operator, mut pushed) = (routers.client(0), routers.nodes[2].client(), 0);
+    while !consumers.iter().all(|consumer| consumer.is_finished()) {
+        producer.ok("RPUSH jobs 1 2");
+        pushed += 2;
+        if pushed == 200 {
+            send(&mut operator, "SHUTDOWN NOSAVE;");
+        }
+    }
+    let taken: usize = consumers.into_iter().map(|consumer| consumer.join().unwrap()).sum();
+    assert_eq!(producer.run("LLEN jobs"), (pushed - taken).to_string());
 }

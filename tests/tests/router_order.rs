@@ -146,3 +146,14 @@ fn mset_waits_for_a_pause_that_is_longer_than_router_hold() {
     );
     assert_eq!(replies, ["OK"; 3]);
 }
+
+#[test]
+fn a_blocked_xread_sees_a_whole_transaction() {
+    let routers = routers();
+    let mut waiting = routers.client(0);
+    send(&mut waiting, "XREAD BLOCK 0 STREAMS a c $ $;");
+    routers.count_blocked(1, "1");
+    routers.count_blocked(2, "1");
+    pipeline(&mut routers.client(1), "MULTI; XADD a 1 f v; XADD c 1 f v; EXEC;");
+    assert_eq!(waiting.receive_text(), "a 1-0 f v c 1-0 f v");
+}

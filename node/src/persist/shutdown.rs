@@ -154,6 +154,7 @@ impl<E: Env> Persist<E> {
             return End::Failed;
         }
         self.wait_for_commits(asked).await;
+        self.end_remote_waits(asked).await;
         self.wait_for_messages(asked).await;
         // A hand-over that fails leaves requests in the stream that no replica confirms. The backup need not wait for these.
         let lacks_only_requests = is_uploaded && shared.dirty() == changes && !self.is_stream_confirmed();
@@ -363,6 +364,25 @@ impl<E: Env> Persist<E> {
             tracing::warn!(
                 "A transaction over several shards has not finished in time. Only some of its shards may have carried it out."
             );
+        }
+    }
+
+    /// Other nodes would pop elements for blocked clients that never get them. No such wait begins once the commits are closed.
+    async fn end_remote_waits(&mut self, asked: &mut Asked<E::Socket>) {
+        const PATIENCE: Duration = Duration::from_secs(1);
+        let (shared, mut told) = (self.shared.clone(), Vec::new());
+        let deadline = shared.env.now().mono + PATIENCE;
+        loop {
+            for client in shared.clients.all() {
+                if client.waits_away.load(Ordering::Relaxed) && shared.unblock(client.id, false) {
+                    told.push(client);
+                }
+            }
+            told.retain(|client| client.routed_bytes.load(Ordering::Relaxed) > 0);
+            if told.is_empty() || shared.env.now().mono >= deadline {
+                return;
+            }
+            self.hear(asked, LOOK).await;
         }
     }
 

@@ -546,7 +546,12 @@ impl<E: Env> Worker<E> {
         }
         if matches!(answer.kind, Kind::Wait(_)) {
             connection.client.waits_away.store(false, Ordering::Relaxed);
-            if routed.unblocked.take() == Some(true) && is_nil(&reply) {
+            let unblocked = routed.unblocked.take().filter(|_| is_nil(&reply));
+            if unblocked.is_some() && self.shared.state.commits.is_closed() {
+                // This node shuts down, and the client's time is not up.
+                reply = Cow::Borrowed(b"");
+                connection.close(true);
+            } else if unblocked == Some(true) {
                 reply = connection.denial_of_wait().map_or(crate::worker::wait::UNBLOCKED.into(), Cow::from);
             }
             routed.blocked.take();

@@ -23,7 +23,7 @@ impl Commits {
         (!self.is_closed()).then_some(commit)
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::SeqCst)
     }
 

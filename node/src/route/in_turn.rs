@@ -11,12 +11,14 @@ use super::hold::{LOOK, target};
 use super::join::join;
 use super::link::WAITS;
 use super::on_copies::encoded;
+use super::spanning::Spanning;
 use super::transaction::Across;
 use crate::env::Env;
 use crate::peer::older;
 use crate::worker::Worker;
-use engine::execute::away::{Join, Part, by_owner, in_order, wait_of};
+use engine::execute::away::{Join, Part, Plan, by_owner, in_order, wait_of};
 use engine::spec::{Group, key};
+use engine::text::number::parse_i64;
 use engine::{Error, Spec};
 use futures_util::future::select_all;
 use proto::resp::{Value, decode, encode_command};
@@ -76,6 +78,12 @@ impl<E: Env> Worker<E> {
         let whole = is_whole
             .then(|| Across::new(vec![(spec, args.clone())], true, Vec::new(), answer.like(answer.to)));
         let (args, mut has_waited) = (slices(&args), false);
+        // Otherwise the reply of the first owner that has news is the client's.
+        let is_one_read = answer.is_read
+            && !args.contains(&&b"$"[..])
+            && self.shared.view.load().as_ref().is_some_and(|view| {
+                self.is_spanning(view, spec, &Plan::Parts(in_order(spec, &args), Join::Streams))
+            });
         let reply = loop {
             // An entry that comes behind the try is news.
             let mut last_ids = Vec::new();
@@ -84,6 +92,7 @@ impl<E: Env> Worker<E> {
             }
             let found = match &whole {
                 Some(across) => self.reply_to(across).await.map_or(Found::Lost, Found::of),
+                None if is_one_read => self.read_streams(spec, &args, &answer).await,
                 None => self.try_each(spec, &args, &answer).await,
             };
             match found {
@@ -109,7 +118,9 @@ impl<E: Env> Worker<E> {
                 (false, _) => (self.waits_by_owner(spec, &args, answer.is_read), left()),
             };
             match self.wait_at_all(&waits, &answer, left).await {
-                Some(reply) if answer.is_read && !is_whole => break reply,
+                Some(reply) if answer.is_read && !is_whole && (!is_one_read || reply.starts_with(b"-")) => {
+                    break reply;
+                }
                 _ if is_over() || connection.is_closed() => break connection.nil().to_vec(),
                 _ => {}
             }
@@ -133,6 +144,29 @@ impl<E: Env> Worker<E> {
             }
             _ => b"$".into(),
         }
+    }
+
+    /// XREAD without its BLOCK, at one moment (F16).
+    async fn read_streams(self: &Rc<Self>, spec: &'static Spec, args: &[&[u8]], answer: &Answer<E>) -> Found {
+        let mut args = args.to_vec();
+        while let Some(wait) = wait_of(spec, &args) {
+            if parse_i64(args[wait.place]).is_none_or(|ms| ms < 0) {
+                // The first owner answers with the error.
+                return self.try_each(spec, &args, answer).await;
+            }
+            args.drain(wait.place - 1..=wait.place);
+        }
+        let read = Spanning { raw: encoded(&args), count: 1, answer: answer.like(answer.to) };
+        if let Some(reply) = self.try_snapshot(&read).await {
+            return Found::of(reply);
+        }
+        let across = Across::new(
+            vec![(spec, args.iter().map(|arg| arg.to_vec()).collect())],
+            true,
+            Vec::new(),
+            read.answer,
+        );
+        self.reply_to(&across).await.map_or(Found::Lost, Found::of)
     }
 
     /// A pop ends at the first key that has something. A read goes on to the last.

@@ -26,7 +26,10 @@ impl<E: Env> Worker<E> {
     }
 
     /// `None`: a slot has changed, an owner has refused, or the replies to a pipeline are too large to be kept.
-    async fn try_snapshot(self: &Rc<Self>, Spanning { raw, count, answer }: &Spanning<E>) -> Option<Vec<u8>> {
+    pub(super) async fn try_snapshot(
+        self: &Rc<Self>,
+        Spanning { raw, count, answer }: &Spanning<E>,
+    ) -> Option<Vec<u8>> {
         let view = self.shared.view.load_full().filter(|_| !answer.connection.is_closed())?;
         let mut shares = Shares::default();
         let commands = shares.add_pipeline(&self.shared.engine, &view, raw)?;

@@ -121,6 +121,7 @@ impl<E: Env> Worker<E> {
             let is_first_away =
                 is_strict && matches!(way, Way::Away(..) | Way::Transaction(..)) && !routed.is_awaiting();
             if is_first_away && self.awaits_own_copies(connection, view)
+                || matches!(way, Way::Away(spec, _) if spec.has(flag::BLOCKING) && self.shared.state.commits.is_closed())
                 || matches!(way, Way::Alone)
                     && self.would_miss_events(connection, &batch.args(&batch.items[at]), view)
             {
