@@ -95,7 +95,7 @@ def proxies(timeout_ms=1000):
     folder = tempfile.mkdtemp(prefix="shoal-router-")
     log = open(f"{folder}/log", "wb")
     processes = []
-    with Cluster(3, timeout_ms=timeout_ms) as cluster, contextlib.ExitStack() as stack:
+    with Cluster(3, ["--router-consistency", "per-shard"], timeout_ms=timeout_ms) as cluster, contextlib.ExitStack() as stack:
         try:
             *owners, router = cluster.nodes
             for node in owners:

@@ -14,7 +14,8 @@ use proto::NodeId;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Round trips of steps that cost as much as a read at one moment, and as a transaction. Measured with one client and three shards.
+/// Round trips of steps that cost as much as a read at one moment, and as a transaction. Choice: about the exchanges that these take
+/// with three shards.
 const READ_TRIPS: usize = 5;
 const WRITE_TRIPS: usize = 14;
 /// Replies to steps are sent together, up to this size. That saves system calls, and a client that has closed its socket has all its
