@@ -77,6 +77,10 @@ impl<'a> Cluster<'a> {
         if nodes.len() >= 3 {
             nodes.iter().for_each(|node| node.waits_for("cluster_can_fail_over", "yes"));
         }
+        // Until a node knows the level of another, it treats that as one of the first release.
+        for node in &nodes {
+            node.waits_for("cluster_feature_level", &proto::FeatureLevel::CURRENT.to_string());
+        }
         nodes
     }
 

@@ -4,11 +4,7 @@ use crate::one_server::Routers;
 use tests::{Client, Cluster, eventually};
 
 pub fn routers() -> Routers {
-    let routers = Routers::of(Cluster::new().shards(3).args(&["--cluster-node-timeout", "60000"]));
-    for node in &routers.nodes {
-        node.waits_for("cluster_feature_level", "9");
-    }
-    routers
+    Routers::of(Cluster::new().shards(3).args(&["--cluster-node-timeout", "60000"]))
 }
 
 /// `lines`: commands, each of which ends with a semicolon.

@@ -60,7 +60,7 @@ fn both_programs_and_info_name_the_same_commit() {
     assert_eq!(server.info("shoal_feature_level"), "9");
     let line = version_of(shoal_binary());
     assert!(line.contains(&format!(" sha={sha}:0 ")), "{line}");
-    assert!(line.ends_with(&format!("(Shoal {version}) commit={commit} feature-level=8\n")), "{line}");
+    assert!(line.ends_with(&format!("(Shoal {version}) commit={commit} feature-level=9\n")), "{line}");
     assert_eq!(version_of(&shoal_cli_binary()), format!("shoal-cli {version} (commit {commit})\n"));
     if Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(".git").exists()
         && option_env!("SHOAL_COMMIT").is_none()
@@ -151,7 +151,7 @@ fn redis_has_no_level_and_replicates_both_ways() {
 fn regions_know_each_others_level() {
     let [eu, us] = regions::start(&[]);
     eventually("eu knows it", || regions::link(&eu, "us", "feature_level") == "9");
-    eventually("us knows it", || us.info("region0").ends_with(",feature_level=8"));
+    eventually("us knows it", || us.info("region0").ends_with(",feature_level=9"));
 }
 
 #[test]

@@ -138,11 +138,14 @@ impl<E: Env> Worker<E> {
 
     /// Whether a command goes whole over a shared link to the owner of its slot, so that others may go there with it.
     fn can_be_pipelined(&self, view: &ClusterView, unrun: &Unrun<E>) -> bool {
+        /// A longer command goes alone, rather than being parsed at each look.
+        const BYTES_MAX: usize = 16 << 10;
         let is_whole = |(spec, args): &(&Spec, Vec<Vec<u8>>)| {
             let args = Vec::from_iter(args.iter().map(Vec::as_slice));
             matches!(Plan::of(view, spec, &args), Plan::At(_)) && !moves_by_keys(view, spec, &args)
         };
         !unrun.answer.connection.routed().is_held_up.get()
+            && unrun.bytes.len() <= BYTES_MAX
             && self.commands_of(&unrun.bytes).iter().all(is_whole)
     }
 

@@ -394,10 +394,6 @@ impl<E: Env> Worker<E> {
             result.ran += 1;
             let mut outcome = match outcome {
                 Outcome::Done if !takes_pushes => continue,
-                Outcome::Blocked(waiter) if session.next_shared_wait.is_some() => {
-                    self.begin_shared_wait(connection, session, waiter, out);
-                    continue;
-                }
                 outcome => outcome,
             };
             result.is_plain &= matches!(outcome, Outcome::Done);
@@ -422,6 +418,10 @@ impl<E: Env> Worker<E> {
             }
             if takes_pushes && matches!(outcome, Outcome::Done) {
                 self.add_pushes(connection, session, out, before);
+                continue;
+            }
+            if let (Outcome::Blocked(waiter), Some(_)) = (&outcome, session.next_shared_wait) {
+                self.begin_shared_wait(connection, session, waiter.clone(), out);
                 continue;
             }
             self.keep(connection, session, item, outcome, batch_state, &mut result);
