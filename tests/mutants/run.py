@@ -72,8 +72,8 @@ MUTANTS = {
         "node/src/shared/held_replies.rs", "released.term != ending.term", "OLD && !ON",
         "a_reply_waits_for_what_it_shows_and_ends_with_its_term"),
     "commands-overtake-a-parked-one": (
-        "node/src/worker/run.rs", "for item in &batch.items[items] {",
-        "for item in batch.items[items.clone()].iter().cycle().skip(usize::from(ON)).take(items.len()) {",
+        "node/src/worker/batch.rs", "for item in items {\n            raw",
+        "for item in items.iter().cycle().skip(usize::from(ON)).take(items.len()) { raw",
         "others_are_served_while_one_waits_for_the_disk"),
     "t1-base-before-the-sync": (
         "storage/src/cold/log/kept.rs", "file.sync(&*self.disk)?;", "if !ON { OLD }",

@@ -12,7 +12,7 @@ from clusters import SETUPS, Routers, Setup
 from compare import changes_of_tracking, concurrent, positions, reply_fits
 from programs import Program, draw, draw_on_keys
 from run import COMMON, outcomes_at, show
-from runs import Outcome, Push, StepId, Target, run_at_once
+from runs import PING, Outcome, Push, StepId, Target, run_at_once
 
 from harness import Client, Server, check
 from harness.resp import Reply
@@ -82,7 +82,7 @@ def explains(setup: Setup, program: Program, redis: Outcome, shoal: Outcome) -> 
         shoal.precedes <= redis.precedes
         and shoal.values == redis.values
         and all(fits(step, replies) for step, replies in redis.replies.items())
-        and all(invalidations_fit(program, shoal, number, pushes) for number, pushes in enumerate(redis.pushes))
+        and all(invalidations_fit(setup, program, shoal, number, pushes) for number, pushes in enumerate(redis.pushes))
         and all(messages_fit(setup, program, shoal, number, pushes) for number, pushes in enumerate(redis.pushes))
     )
 
@@ -99,9 +99,12 @@ def differs_in_count(setup: Setup, program: Program, shoal: Outcome, step: StepI
     return False
 
 
-def invalidations_fit(program: Program, shoal: Outcome, number: int, expected: list[Push]) -> bool:
+def invalidations_fit(setup: Setup, program: Program, shoal: Outcome, number: int, expected: list[Push]) -> bool:
     """Each comes behind the reply that it outdates. More may come."""
     steps = program.steps[number]
+    if setup.change:
+        # A key is invalidated when it gets another primary. Only a read caches it again.
+        steps = [step if "GET" in str(step) or step.has("EXISTS") else PING for step in steps]
     for theirs in expected:
         is_own_with_noloop = theirs.cause[0] == number and program.modes[number].has("NOLOOP")
         if not theirs.is_invalidation or is_own_with_noloop or changes_of_tracking(program, number, theirs):
@@ -114,7 +117,7 @@ def invalidations_fit(program: Program, shoal: Outcome, number: int, expected: l
 
 
 def messages_fit(setup: Setup, program: Program, shoal: Outcome, number: int, expected: list[Push]) -> bool:
-    """A steady subscriber gets each once, and not before its cause. The events of a key keep their order while its owner stays."""
+    """A steady subscriber gets each once, and not before its cause. A key's events keep their order while its owner stays."""
     if any(step.has(*SUBSCRIBING) for step in program.steps[number]):
         return True
 
@@ -125,7 +128,9 @@ def messages_fit(setup: Setup, program: Program, shoal: Outcome, number: int, ex
         return sorted((push for push in pushes if not push.is_invalidation), key=key)
 
     ours, theirs = by_key(shoal.pushes[number]), by_key(expected)
-    return len(ours) == len(theirs) and all(a.text == b.text and a.position >= b.position for a, b in zip(ours, theirs, strict=True))
+    if len(ours) != len(theirs):
+        return False
+    return all(a.text == b.text and a.position >= b.position for a, b in zip(ours, theirs, strict=True))
 
 
 if __name__ == "__main__":

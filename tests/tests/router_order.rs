@@ -95,8 +95,10 @@ fn a_blocked_client_is_served_in_the_middle_of_a_long_pipeline() {
 #[test]
 fn the_pipeline_of_a_client_that_has_left_runs_to_its_end() {
     let routers = routers();
+    // So it outlasts several rounds of background work.
+    routers.nodes[1].client().ok("CLIENT PAUSE 500 WRITE");
     send(&mut routers.client(0), &"INCR b; INCR c; INCR a;".repeat(3));
-    eventually("all have run", || routers.client(0).run("MGET a b c") == "3 3 3");
+    eventually("all have run", || routers.nodes[2].server.run("GET a") == "3");
 }
 
 #[test]

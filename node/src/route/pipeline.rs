@@ -7,12 +7,13 @@ use super::group_commit::BYTES_MAX;
 use super::send::OWN_LINK;
 use crate::env::Env;
 use crate::worker::Worker;
-use crate::worker::connection::Connection;
+use crate::worker::connection::{Connection, Phase};
 use engine::Spec;
 use engine::spec::flag;
 use proto::NodeId;
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 /// Round trips of steps that cost as much as a read at one moment, and as a transaction. Choice: about the exchanges that these take
 /// with three shards.
@@ -91,6 +92,8 @@ pub(crate) struct Pipeline {
     /// Commands that are parsed for a step. Those behind the step are parsed again.
     step_commands: Cell<usize>,
     is_corked: Cell<bool>,
+    /// A round of background work has seen it wait while it is corked.
+    is_slow: Cell<bool>,
     /// Counts it among the pipelines of its worker that span nodes.
     counted: Cell<Option<Rc<()>>>,
 }
@@ -149,10 +152,26 @@ impl<E: Env> Connection<E> {
         (!pipeline.is_in_steps() || self.output_bytes() > GATHERED_BYTES_MAX) && self.uncork()
     }
 
+    /// For each round of background work: replies do not wait long for a later step. True: the caller wakes the connection, which
+    /// then sees whether its client has hung up. A write to such a client would end its pipeline.
+    pub(crate) fn uncork_if_slow(&self) -> bool {
+        let Some(pipeline) =
+            self.routing().map(|routed| &routed.pipeline).filter(|pipeline| pipeline.is_corked.get())
+        else {
+            return false;
+        };
+        let was_slow = !self.is_ready() && pipeline.is_slow.replace(true);
+        if was_slow && !self.client.has_hung_up.load(Ordering::Relaxed) || self.phase() == Phase::Closing {
+            self.uncork();
+        }
+        true
+    }
+
     /// Lets the replies to its steps leave with the next flush. False: none have waited.
     pub(crate) fn uncork(&self) -> bool {
         let was_corked = self.routing().is_some_and(|routed| routed.pipeline.is_corked.take());
         if was_corked {
+            self.routed().pipeline.is_slow.set(false);
             self.fill_with(CORK, Vec::new());
             self.join_ready();
         }

@@ -122,8 +122,8 @@ impl<E: Env> Worker<E> {
             }
         }
         for connection in connections {
-            // Its next step may take long. And a client that writes a whole pipeline before it reads has to be read on.
-            if connection.uncork() || connection.is_routed() && connection.is_behind() {
+            // A client that writes a whole pipeline before it reads has to be read on.
+            if connection.uncork_if_slow() || connection.is_routed() && connection.is_behind() {
                 connection.wake();
             }
             self.check_output(&connection, settings, now);
