@@ -150,7 +150,7 @@ impl<E: Env> Roles<E> {
 
     /// When the primary of our shard was heard last by the copy that follows it.
     pub fn followed_at(&self) -> Option<Mono> {
-        self.followed.and_then(|_| self.shared.replication.last_io())
+        self.followed.and_then(|_| self.shared.replication.followed_at())
     }
     /// The shard that this version gives to this replica, and who served it before. To be asked before [`Roles::adopt`].
     pub fn promoted_over<'a>(&self, core: &Core, topology: &'a Topology) -> Option<(&'a Shard, NodeId)> {
@@ -168,7 +168,7 @@ impl<E: Env> Roles<E> {
     /// The epoch of the primary, once this replica has all that was written before that term. Until then it must not beat a longer
     /// copy of the term before (D9).
     fn followed_epoch(&self) -> Option<Epoch> {
-        let (_, epoch) = self.followed.filter(|_| self.shared.state.is_link_up.load(Ordering::Relaxed))?;
+        let (_, epoch) = self.followed.filter(|_| self.followed_at().is_some())?;
         if epoch == self.stream_epoch {
             return Some(epoch);
         }

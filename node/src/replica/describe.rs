@@ -75,6 +75,11 @@ impl ReplicationState {
         link.last_io.filter(|_| link.stage == LinkStage::Connected)
     }
 
+    /// As [`ReplicationState::last_io`], also after the link has broken. `None`: no sync with this target has finished.
+    pub(crate) fn followed_at(&self) -> Option<Mono> {
+        self.state().link.followed_at
+    }
+
     /// Where this node stood in its earlier life, as its data files say: epoch of the stream and offset.
     pub fn recovered(&self) -> Option<(Epoch, Offset)> {
         self.state().recovered

@@ -129,6 +129,7 @@ async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Targ
         let mut state = shared.replication.state();
         state.link.stage = LinkStage::Connected;
         state.link.down_since = None;
+        state.link.followed_at = state.link.last_io;
         state.has_synced = true;
         shared.state.is_link_up.store(true, Ordering::Release);
     }
@@ -423,7 +424,9 @@ async fn stream_from<E: Env>(
 fn hand_over<E: Env>(shared: &Shared<E>, bytes: Vec<u8>) {
     if !bytes.is_empty() {
         shared.counters.net_in.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        shared.replication.state().link.last_io = Some(shared.env.now().mono);
+        let (now, mut state) = (Some(shared.env.now().mono), shared.replication.state());
+        (state.link.last_io, state.link.followed_at) = (now, now);
+        drop(state);
         let round = shared.replication.arrivals.begin();
         shared.replication.stream.add(Order::Bytes { bytes, round });
     }

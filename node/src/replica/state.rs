@@ -158,6 +158,8 @@ pub(super) enum Stage {
 pub(super) struct LinkState {
     pub(super) stage: LinkStage,
     pub(super) last_io: Option<Mono>,
+    /// When this target's stream was last heard. It outlasts the connection, which may end before the control loop has looked.
+    pub(super) followed_at: Option<Mono>,
     pub(super) down_since: Option<Mono>,
     /// Bytes of the snapshot, if the primary said, and those that came.
     pub(super) sync_total: Option<u64>,
