@@ -29,6 +29,10 @@ pub struct ClusterView {
     pub hints: Vec<SlotHint>,
     /// Of the nodes that have named theirs.
     releases: BTreeMap<NodeId, Arc<Release>>,
+    /// Members from which this process has had no packet yet.
+    unheard: Vec<NodeId>,
+    /// The slots that this node has got within the last [`ClusterView::VERSIONS_KEPT`] versions, and when.
+    gains: Vec<(SlotRange, Epoch)>,
 }
 
 /// A slot that is being moved with SETSLOT and MIGRATE.
@@ -181,6 +185,8 @@ impl ClusterView {
             can_fail_over: false,
             hints,
             releases: BTreeMap::new(),
+            unheard: Vec::new(),
+            gains: Vec::new(),
         }
     }
 
@@ -202,6 +208,46 @@ impl ClusterView {
     #[doc(hidden)]
     pub fn lowest_level_of_all(&self) -> Option<FeatureLevel> {
         self.lowest_level(self.nodes.iter().map(|node| node.id))
+    }
+    #[doc(hidden)]
+    pub fn with_unheard(self, unheard: Vec<NodeId>) -> ClusterView {
+        ClusterView { unheard, ..self }
+    }
+    /// Whether one of these nodes is known to be below a level. Silence is no reason to give up a guarantee.
+    #[doc(hidden)]
+    pub fn is_any_below(&self, level: FeatureLevel, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        nodes.into_iter().any(|id| self.lowest_level([id]) < Some(level) && !self.unheard.contains(&id))
+    }
+
+    /// A cursor names its version modulo this number.
+    #[doc(hidden)]
+    pub const VERSIONS_KEPT: u64 = 256;
+
+    /// Notes which slots this node has got since the view before. In a new term all count as new.
+    #[doc(hidden)]
+    pub fn after(mut self, before: Option<&ClusterView>) -> ClusterView {
+        let term = |view: &ClusterView| view.node(&view.myself).map(|me| (me.id, me.config_epoch));
+        let before = before.filter(|before| before.epoch <= self.epoch && term(before) == term(&self));
+        let mut gains = before.map_or(Vec::new(), |before| before.gains.clone());
+        if before.is_none_or(|before| before.epoch != self.epoch) {
+            gains.retain(|(_, version)| version.0 + Self::VERSIONS_KEPT > self.epoch.0);
+            let is_new =
+                |slot: &Slot| self.is_own(*slot) && before.is_none_or(|before| !before.is_own(*slot));
+            let new = SlotRange::compact(Vec::from_iter(Slot::all().filter(is_new)));
+            gains.extend(new.into_iter().map(|range| (range, self.epoch)));
+        }
+        self.gains = gains;
+        self
+    }
+    #[doc(hidden)]
+    pub fn is_own(&self, slot: Slot) -> bool {
+        self.owner(slot).is_some_and(|owner| owner.id == self.myself)
+    }
+    /// Whether this node has got a slot after a version, which is given modulo [`ClusterView::VERSIONS_KEPT`].
+    #[doc(hidden)]
+    pub fn has_got_after(&self, slot: Slot, version: u64) -> bool {
+        let age = self.epoch.0.wrapping_sub(version) % Self::VERSIONS_KEPT;
+        self.gains.iter().any(|(range, got)| range.contains(slot) && self.epoch.0 - got.0 < age)
     }
 
     #[inline]
@@ -258,5 +304,40 @@ impl ClusterView {
     /// Slots whose owner's health is `health`.
     pub fn slots_with(&self, health: Health) -> usize {
         self.nodes.iter().filter(|node| node.health == health).map(NodeView::slot_count).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn owning(last: u16, version: u64) -> ClusterView {
+        let slots = SlotRange::new(Slot::default(), Slot::new(last).unwrap()).unwrap();
+        let nodes = vec![
+            NodeView::primary(NodeId([1; 20]), vec![slots]),
+            NodeView::primary(NodeId([2; 20]), Vec::new()),
+        ];
+        ClusterView::new(Epoch(version), NodeId([1; 20]), nodes)
+    }
+
+    #[test]
+    fn a_node_knows_which_slots_it_has_got_after_a_version() {
+        let view = owning(1, 260).after(Some(&owning(1, 257).after(Some(&owning(0, 250).after(None)))));
+        let are_new =
+            |version: u64| [0, 1].map(|slot| view.has_got_after(Slot::new(slot).unwrap(), version % 256));
+        assert_eq!(
+            [249, 250, 256, 257].map(are_new),
+            [[true, true], [false, true], [false, true], [false, false]]
+        );
+        let mut next_term = owning(1, 261);
+        next_term.nodes[0].config_epoch = Epoch(261);
+        assert!(next_term.after(Some(&view)).has_got_after(Slot::default(), 260 % 256));
+    }
+
+    #[test]
+    fn a_node_that_was_not_heard_is_not_known_to_be_old() {
+        let other = [NodeId([2; 20])];
+        assert!(owning(0, 1).is_any_below(FeatureLevel::CURRENT, other));
+        assert!(!owning(0, 1).with_unheard(other.into()).is_any_below(FeatureLevel::CURRENT, other));
     }
 }

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """The check of run.py, with each connection at the router of another node.
 
-Replies, values and their order in real time are judged as at one server. Pushed messages may come later, as docs/router.md says.
+Replies, values and their order in real time are judged as at one server. A pushed message must come before the reply to each
+command that was sent after its cause was answered. docs/guarantees.md has the differences that are allowed.
 """
 
 import argparse
@@ -76,7 +77,7 @@ def unexplained(routers: Routers, program: Program, allowed: list[Outcome], dice
 
 def explains(setup: Setup, program: Program, redis: Outcome, shoal: Outcome) -> bool:
     def fits(step: StepId, replies: list[Reply]) -> bool:
-        return reply_fits(program, shoal, step, replies) or differs_in_count(setup, program, shoal, step, replies)
+        return reply_fits(program, shoal, step, replies) or differs_in_count(program, shoal, step, replies)
 
     return (
         shoal.precedes <= redis.precedes
@@ -87,16 +88,22 @@ def explains(setup: Setup, program: Program, redis: Outcome, shoal: Outcome) -> 
     )
 
 
-def differs_in_count(setup: Setup, program: Program, shoal: Outcome, step: StepId, expected: list[Reply]) -> bool:
-    """PUBLISH counts each node at another moment. At the plain port and in a transaction it counts one node."""
+def differs_in_count(program: Program, shoal: Outcome, step: StepId, expected: list[Reply]) -> bool:
+    """PUBLISH counts each node at another moment. In a transaction it counts one node."""
     if not program.step(step).has("PUBLISH"):
         return False
     match shoal.replies[step][-1], expected[-1]:
         case [*ours, int()], [*theirs, int()]:
             return ours == theirs
         case int(), int():
-            return setup.is_plain or any(program.step(other).has(*SUBSCRIBING) for other in concurrent(shoal, step))
+            return any(program.step(other).has(*SUBSCRIBING) for other in concurrent(shoal, step))
     return False
+
+
+def deadline(shoal: Outcome, number: int, push: Push) -> int:
+    """The connection's first step that was sent after the cause of a push was answered. The PING at the end counts too."""
+    own = [index for connection, index in shoal.replies if connection == number]
+    return min((index for index in own if (push.cause, (number, index)) in shoal.precedes), default=len(own))
 
 
 def invalidations_fit(setup: Setup, program: Program, shoal: Outcome, number: int, expected: list[Push]) -> bool:
@@ -111,26 +118,40 @@ def invalidations_fit(setup: Setup, program: Program, shoal: Outcome, number: in
             continue
         first = positions(steps, shoal, number, Push(theirs.text, True, theirs.position)).start
         texts = theirs.text, theirs.text[0] + "all"
-        if not any(ours.text in texts and ours.position >= first for ours in shoal.pushes[number]):
+        last = deadline(shoal, number, theirs)
+        if not any(ours.text in texts and first <= ours.position <= last for ours in shoal.pushes[number]):
             return False
     return True
 
 
 def messages_fit(setup: Setup, program: Program, shoal: Outcome, number: int, expected: list[Push]) -> bool:
-    """A steady subscriber gets each once, and not before its cause. A key's events keep their order while its owner stays."""
-    if any(step.has(*SUBSCRIBING) for step in program.steps[number]):
+    """Each comes once, between its cause and its deadline. Where two have an order, they keep it."""
+    steps = program.steps[number]
+    changes = [(number, index) for index, step in enumerate(steps) if step.has(*SUBSCRIBING)]
+    causes = [cause for cause in shoal.replies if program.step(cause).writes or "PUBLISH" in str(program.step(cause))]
+    # A message that is on its way while the subscription changes may come or not.
+    if any(not {(cause, change), (change, cause)} & shoal.precedes for cause in causes for change in changes):
         return True
 
-    def by_key(pushes: list[Push]) -> list[Push]:
-        def key(push: Push) -> str:
-            return push.text.rpartition(",")[0] if "__keyspace" in push.text and not setup.change else push.text
+    def source(push: Push) -> str:
+        return push.text.rpartition(",")[0] if "__keyspace" in push.text and not setup.change else push.text
 
-        return sorted((push for push in pushes if not push.is_invalidation), key=key)
+    def by_source(pushes: list[Push]) -> list[tuple[int, Push]]:
+        return sorted(enumerate(push for push in pushes if not push.is_invalidation), key=lambda pair: source(pair[1]))
 
-    ours, theirs = by_key(shoal.pushes[number]), by_key(expected)
+    def is_before(early: Push, late: Push) -> bool:
+        return program.step(early.cause).commands[0][0] == "PUBLISH" and (early.cause, late.cause) in shoal.precedes
+
+    ours, theirs = by_source(shoal.pushes[number]), [push for _, push in by_source(expected)]
     if len(ours) != len(theirs):
         return False
-    return all(a.text == b.text and a.position >= b.position for a, b in zip(ours, theirs, strict=True))
+    pairs = [(arrival, seen, due) for (arrival, seen), due in zip(ours, theirs, strict=True)]
+    return all(
+        seen.text == due.text
+        and due.position <= seen.position <= deadline(shoal, number, due)
+        and not any(other < arrival and is_before(due, later) for other, _, later in pairs)
+        for arrival, seen, due in pairs
+    )
 
 
 if __name__ == "__main__":

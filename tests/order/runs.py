@@ -173,5 +173,4 @@ def run_at_once(target: Target, judge: Client, program: Program, dice: random.Ra
                 receive(dice.randrange(len(links)), False)
         for number in range(len(links)):
             receive(number, True)
-        target.settle()
         return outcome_of(judge, links, precedes)

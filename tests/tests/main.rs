@@ -83,6 +83,8 @@ mod rolling_restart;
 mod router;
 mod router_links;
 mod router_order;
+mod router_pops;
+mod router_pushes;
 mod search;
 mod search_in_cluster;
 mod seeds;

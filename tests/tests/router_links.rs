@@ -125,3 +125,22 @@ fn a_router_that_shuts_down_loses_no_job_of_its_blocked_clients() {
     let taken: usize = consumers.into_iter().map(|consumer| consumer.join().unwrap()).sum();
     assert_eq!(producer.run("LLEN jobs"), (pushed - taken).to_string());
 }
+
+#[test]
+fn a_command_that_waits_for_a_script_holds_up_no_other_client() {
+    let args = ["--workers", "1", "--busy-reply-threshold", "600000", "--cluster-node-timeout", "60000"];
+    let routers = Routers::of(Cluster::new().shards(3).args(&args));
+    let (mut script, mut operator) = (routers.nodes[2].client(), routers.nodes[2].client());
+    script.send(&["EVAL", "while true do redis.call('EXISTS', KEYS[1]) end", "1", "a"]).unwrap();
+    tests::eventually("it runs", || operator.text("INFO commandstats").contains("cmdstat_exists"));
+    let mut waiting = ["GET a;", "MULTI; GET a; EXEC;", "BLPOP a 0.01;", "MGET a c;"].map(|commands| {
+        let mut client = routers.client(0);
+        send(&mut client, commands);
+        assert_eq!(routers.client(0).run("GET d"), "(nil)");
+        assert_eq!(routers.client(0).run("BLPOP d 0.01"), "(nil)");
+        client
+    });
+    operator.ok("SCRIPT KILL");
+    assert_eq!([waiting[1].receive_text(), waiting[1].receive_text()], ["OK", "QUEUED"]);
+    assert_eq!(waiting.map(|mut client| client.receive_text()), ["(nil)", "(nil)", "(nil)", "(nil) (nil)"]);
+}

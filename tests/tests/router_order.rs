@@ -12,7 +12,7 @@ pub fn send(client: &mut Client, lines: &str) {
     client.send_raw(lines.replace(';', "\r\n").as_bytes()).unwrap();
 }
 
-fn pipeline(client: &mut Client, lines: &str) -> Vec<String> {
+pub fn pipeline(client: &mut Client, lines: &str) -> Vec<String> {
     send(client, lines);
     lines.matches(';').map(|_| client.receive_text()).collect()
 }
@@ -154,4 +154,44 @@ fn a_blocked_xread_sees_a_whole_transaction() {
     routers.count_blocked(2, "1");
     pipeline(&mut routers.client(1), "MULTI; XADD a 1 f v; XADD c 1 f v; EXEC;");
     assert_eq!(waiting.receive_text(), "a 1-0 f v c 1-0 f v");
+}
+
+#[test]
+fn a_scan_of_copies_goes_on_at_any_router() {
+    let routers = routers();
+    let mut clients = [0, 1, 2].map(|node| routers.client(node));
+    clients[0].ok(&format!("SADD a{}", String::from_iter((0..600).map(|number| format!(" m{number}")))));
+    let (mut cursor, mut count) = ("0".to_string(), 0);
+    for turn in 0.. {
+        let page = clients[turn % 3]
+            .run(&format!("EVAL return(redis.call('SSCAN',KEYS[1],{cursor},'COUNT',50)) 2 a b"));
+        (cursor, count) = (page.split(' ').next().unwrap().into(), count + page.matches(" m").count());
+        if cursor == "0" || count > 600 {
+            break;
+        }
+    }
+    assert_eq!(count, 600);
+}
+
+#[test]
+fn wait_in_a_transaction_on_copies_counts_no_replica_of_the_router() {
+    let routers = Routers::of(Cluster::new().shards(2).replicas_of(0, 1));
+    for node in [0, 2] {
+        assert_eq!(
+            pipeline(&mut routers.client(node), "SET b 1; MULTI; RENAME b a; WAIT 1 0; EXEC;")[4],
+            "OK 0"
+        );
+    }
+}
+
+#[test]
+fn a_slot_that_is_to_move_key_by_key_asks_for_room() {
+    let routers = routers();
+    routers.client(0).ok("SETRANGE a 8000000 x");
+    let (mut target, import) =
+        (routers.nodes[1].client(), format!("CLUSTER SETSLOT 15495 IMPORTING {}", routers.nodes[2].id));
+    target.ok("CONFIG SET maxmemory 6mb");
+    assert!(target.run(&import).contains("OOM The slots need"));
+    target.ok("CONFIG SET maxmemory 60mb");
+    target.ok(&import);
 }

@@ -60,10 +60,13 @@ fn a_pause_holds_up_the_writes_of_all_shards_and_no_read() {
     let (mut operator, mut writer, mut reader) = (routers.client(0), routers.client(1), routers.client(1));
     operator.ok("CLIENT PAUSE 600000 WRITE");
     writer.send(&["SET", "a", "1"]).expect("sent");
+    routers.count_blocked(1, "1");
+    let mut direct = routers.nodes[2].client();
+    direct.send(&["SET", "a", "2"]).expect("sent");
     routers.count_blocked(2, "1");
     assert_eq!(reader.run("EXISTS a"), "0");
     reader.ok("CLIENT UNPAUSE");
-    assert_eq!(writer.receive_text(), "OK");
+    assert_eq!([writer.receive_text(), direct.receive_text()], ["OK", "OK"]);
 }
 
 #[test]

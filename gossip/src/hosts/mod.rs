@@ -110,7 +110,8 @@ impl Core {
     }
 
     /// Since when the present process of a member is known to run.
-    pub(crate) fn known_since(&self, node: NodeId) -> Option<Mono> {
+    #[doc(hidden)]
+    pub fn known_since(&self, node: NodeId) -> Option<Mono> {
         let own = (node == self.record.node).then_some(self.hosts.began);
         own.or_else(|| Some(self.hosts.accepted.get(&node)?.first_heard))
     }

@@ -78,6 +78,8 @@ pub struct PubSub {
     is_delivering: AtomicBool,
     /// Subscriptions of the router's clients that may be about keyspace events.
     to_events: AtomicUsize,
+    /// All subscriptions of the router's clients.
+    routed: AtomicUsize,
 }
 
 /// Whether channels of keyspace events may have this name, or match this pattern.
@@ -103,8 +105,9 @@ impl PubSub {
     }
 
     pub fn subscribe(&self, space: Space, name: &[u8], receiver: Receiver) {
-        if receiver.client.hears_all_nodes() && is_about_events(space, name) {
-            self.to_events.fetch_add(1, Ordering::Relaxed);
+        if receiver.client.hears_all_nodes() {
+            self.routed.fetch_add(1, Ordering::Relaxed);
+            self.to_events.fetch_add(is_about_events(space, name).into(), Ordering::Relaxed);
         }
         let mut tables = self.write();
         tables.spaces[space as usize].entry(name.to_vec()).or_default().insert(receiver.client.id, receiver);
@@ -130,13 +133,18 @@ impl PubSub {
         let table = &mut tables.spaces[space as usize];
         if let Some(receivers) = table.get_mut(name) {
             let removed = receivers.remove(&client);
-            if removed.is_some_and(|r| r.client.hears_all_nodes()) && is_about_events(space, name) {
-                self.to_events.fetch_sub(1, Ordering::Relaxed);
+            if removed.is_some_and(|r| r.client.hears_all_nodes()) {
+                self.routed.fetch_sub(1, Ordering::Relaxed);
+                self.to_events.fetch_sub(is_about_events(space, name).into(), Ordering::Relaxed);
             }
             if receivers.is_empty() {
                 table.remove(name);
             }
         }
+    }
+
+    pub(crate) fn has_routed_subscribers(&self) -> bool {
+        self.routed.load(Ordering::Relaxed) > 0
     }
 
     /// No message is handed out while this is held.

@@ -89,6 +89,12 @@ pub struct Client {
     pub has_hung_up: AtomicBool,
     /// It waits for keys of other nodes, through the router.
     pub waits_away: AtomicBool,
+    /// Its node is no primary any more, and may have to answer and disconnect it.
+    pub(crate) is_leaving: AtomicBool,
+    /// Told when its wait for keys of other nodes is over: true if it has got nothing.
+    pub(crate) remote_wait_ended: Mutex<Option<tokio::sync::oneshot::Sender<bool>>>,
+    /// See [`crate::route::hearing::Hearing::routers`].
+    pub(crate) as_router: std::sync::OnceLock<Arc<()>>,
     /// It is another node's router, which hears events and changes of keys for its clients. It is no subscriber of what they publish.
     pub is_listener: AtomicBool,
     /// It may cache keys that a script has read at another node.
@@ -317,6 +323,9 @@ impl Clients {
             is_gone: AtomicBool::new(false),
             has_hung_up: AtomicBool::new(false),
             waits_away: AtomicBool::new(false),
+            remote_wait_ended: Mutex::default(),
+            as_router: std::sync::OnceLock::new(),
+            is_leaving: AtomicBool::new(false),
             is_listener: AtomicBool::new(false),
             caches_scripts: AtomicBool::new(false),
             homes: AtomicU16::new(0),
@@ -497,6 +506,9 @@ impl Client {
     /// served.
     pub fn claim_wait(&self) -> bool {
         self.waiter().as_ref().is_some_and(|waiter| waiter.claim())
+    }
+    pub(crate) fn bytes_in(&self) -> u64 {
+        self.net_in.load(Ordering::Relaxed)
     }
     /// Bytes that have come and left.
     pub(crate) fn traffic(&self) -> u64 {

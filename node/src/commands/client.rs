@@ -4,6 +4,7 @@ use crate::client::inbox::ClientMessage;
 use crate::client::maintenance::{EndpointKind, Notified};
 use crate::client::registry::Client;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::Shared;
 use crate::worker::host::{Functions, HostCx};
 use engine::execute::session::{ReplyMode, Tracking};
@@ -11,6 +12,9 @@ use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Timeout, timeout};
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -527,9 +531,25 @@ fn kill<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let (me, now_ms) = (cx.session.id, cx.host.batch_state.now.wall.0);
     let is_chosen = |c: &Arc<Client>| !c.is_killed() && filter.holds(c, me, now_ms);
     let chosen: Vec<Arc<Client>> = cx.shared().clients.all().into_iter().filter(is_chosen).collect();
+    let (mut blocked, kills_me) = (Vec::new(), chosen.iter().any(|client| client.id == me));
     for client in &chosen {
         client.kill();
-        cx.shared().tell(client, ClientMessage::Kill { is_soft: client.id == me });
+        if !kills_me && let Some(ended) = end_remote_wait(cx, client, false) {
+            blocked.push((client.clone(), ended));
+        } else {
+            cx.shared().tell(client, ClientMessage::Kill { is_soft: client.id == me });
+        }
+    }
+    if !blocked.is_empty() {
+        let (shared, reply, count) = (cx.shared().clone(), cx.pending_reply(), chosen.len() as i64);
+        spawn_local(async move {
+            for (client, ended) in blocked {
+                _ = ended.await;
+                shared.tell(&client, ClientMessage::Kill { is_soft: false });
+            }
+            reply.answer(|out| if is_old_form { out.ok() } else { out.int(count) });
+        });
+        return Ok(HostOutcome::Later);
     }
     // The link to the primary is no connection of a worker's.
     let is_link = matches!(filter.conditions[..], [(Condition::Kind("master"), true)])
@@ -540,8 +560,29 @@ fn kill<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         (false, count) => cx.out.int(count as i64),
     }
     // Inside EXEC the message ends the connection.
-    let is_ending = chosen.iter().any(|c| c.id == me) && !cx.is_nested();
-    Ok(if is_ending { HostOutcome::Close } else { HostOutcome::Done })
+    Ok(if kills_me && !cx.is_nested() { HostOutcome::Close } else { HostOutcome::Done })
+}
+
+/// Unblocks a client that waits for keys of other nodes. The caller answers when these have ended the wait, so that the client takes no
+/// element that is pushed afterwards. `None`: there is no such wait, or the caller cannot answer later.
+fn end_remote_wait<E: Env>(
+    cx: &HostCx<E>,
+    client: &Client,
+    is_error: bool,
+) -> Option<Timeout<oneshot::Receiver<bool>>> {
+    /// Choice: operators kill clients also while a node is silent.
+    const PATIENCE: Duration = Duration::from_secs(1);
+    let mut listener = proto::lock(&client.remote_wait_ended);
+    if cx.is_nested()
+        || cx.session.reply_mode != ReplyMode::On
+        || !client.waits_away.swap(false, Ordering::Relaxed)
+    {
+        return None;
+    }
+    let (ended, end) = oneshot::channel();
+    *listener = Some(ended);
+    cx.shared().tell(client, ClientMessage::Unblock { is_error, count: None });
+    Some(timeout(PATIENCE, end))
 }
 
 fn on_off<E: Env>(cx: &HostCx<E>) -> Result<bool, Error> {
@@ -577,6 +618,16 @@ fn unblock<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         4 if cx.is_word(3, "ERROR") => true,
         _ => return Err(Error::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
+    if let Some(client) = cx.shared().clients.get(id as u64)
+        && let Some(ended) = end_remote_wait(cx, &client, is_error)
+    {
+        let reply = cx.pending_reply();
+        spawn_local(async move {
+            let was_served = ended.await == Ok(Ok(false));
+            reply.answer(|out| out.int((!was_served).into()));
+        });
+        return Ok(HostOutcome::Later);
+    }
     let is_blocked = u64::try_from(id).is_ok_and(|id| cx.shared().unblock(id, is_error));
     cx.out.int(is_blocked as i64);
     Ok(HostOutcome::Done)

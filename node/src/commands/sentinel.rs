@@ -292,6 +292,9 @@ fn replicas<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn address<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let picture = picture(cx);
     match picture.find(cx.args[2]).map(|group| &group.primary) {
+        None if cx.host.batch_state.status.is_loading && picture.groups().next().is_none() => {
+            return Err(Error::text("LOADING Redis is loading the dataset in memory"));
+        }
         None => cx.out.null_array(),
         Some(primary) => {
             cx.out.array(2);

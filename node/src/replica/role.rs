@@ -135,6 +135,7 @@ fn tell_routed_clients<E: Env>(shared: &Shared<E>) {
             shared.tell(client, ClientMessage::Reply { bytes, written: 0 });
         }
         if client.door == Door::Plain {
+            client.is_leaving.store(true, Ordering::Relaxed);
             shared.tell(client, ClientMessage::LostPrimary);
         }
     }

@@ -1,12 +1,14 @@
 //! Answers of other nodes, on their way to the client: each takes the place that its command has in the order of replies.
 
 use super::ask::{error_reply, is_nil};
+use super::catch_up::CaughtUp;
 use super::join::{join, say_if_partial};
 use super::link::Link;
 use super::pages::{Next, Page};
 use super::pipeline::Pipeline;
 use crate::client::inbox::Past;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::Spec;
@@ -62,6 +64,7 @@ pub struct Routed<E: Env> {
     /// When the last of those was answered. The commands behind it have not waited for an owner until then.
     pub(super) retry_succeeded: Cell<Mono>,
     pub(crate) pipeline: Pipeline,
+    pub(crate) caught_up: CaughtUp,
     /// Where it is blocked beside other clients, with the ids of these waits.
     pub(super) shared_waits: RefCell<Vec<(Rc<Link<E>>, i64)>>,
     /// Since nothing was missing, an owner has told it to try again. Each refusal ends a link, so it tries over links of its own.
@@ -359,6 +362,7 @@ impl<E: Env> Default for Routed<E> {
             resent: Cell::new(0),
             retry_succeeded: Cell::default(),
             pipeline: Pipeline::default(),
+            caught_up: CaughtUp::default(),
             shared_waits: RefCell::default(),
             is_held_up: Cell::new(false),
             is_publishing: Cell::new(false),
@@ -534,6 +538,17 @@ impl<E: Env> Worker<E> {
         }
         if let Some((parts, place)) = &answer.part {
             let Some(whole) = parts.put(*place, reply.into_owned()) else { return };
+            // F21
+            if answer.connection.routed().is_publishing.get()
+                && self.is_strict()
+                && let Some(delivered) = self.shared.control.outbox.delivery()
+            {
+                let worker = self.clone();
+                return drop(spawn_local(async move {
+                    delivered.await;
+                    worker.answer_later(Answer { part: None, ..answer }, &whole);
+                }));
+            }
             reply = whole.into();
         }
         let connection = answer.connection;
@@ -547,9 +562,14 @@ impl<E: Env> Worker<E> {
         if matches!(answer.kind, Kind::Wait(_)) {
             connection.client.waits_away.store(false, Ordering::Relaxed);
             let unblocked = routed.unblocked.take().filter(|_| is_nil(&reply));
-            if unblocked.is_some() && self.shared.state.commits.is_closed() {
-                // This node shuts down, and the client's time is not up.
-                reply = Cow::Borrowed(b"");
+            if let Some(ended) = proto::lock(&connection.client.remote_wait_ended).take() {
+                _ = ended.send(unblocked.is_some());
+            }
+            if connection.client.is_killed() || unblocked.is_some() && self.shared.state.commits.is_closed() {
+                // The client's time is not up, so it gets only an element that was on its way.
+                if unblocked.is_some() {
+                    reply = Cow::Borrowed(b"");
+                }
                 connection.close(true);
             } else if unblocked == Some(true) {
                 reply = connection.denial_of_wait().map_or(crate::worker::wait::UNBLOCKED.into(), Cow::from);

@@ -10,7 +10,7 @@ use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
-use engine::execute::away::{Plan, by_key, wait_of};
+use engine::execute::away::{Plan, by_key, each_key, wait_of};
 use engine::{Args, Spec};
 use proto::resp::{Refusal, decode, encode_command};
 use proto::view::{Health, Role};
@@ -310,6 +310,9 @@ fn new_plan(view: &ClusterView, spec: &Spec, args: Args, refusal: &[u8]) -> Opti
     match Plan::of(view, spec, args) {
         // Some of its keys may be at the new owner already.
         Plan::At(_) if refusal.starts_with(b"-TRYAGAIN ") && moves_by_keys(view, spec, args) => {
+            if spec.has(engine::spec::flag::FIRST_KEY) {
+                return Some(Plan::InTurn(each_key(spec, args)));
+            }
             by_key(spec, args).filter(|plan| matches!(plan, Plan::Parts(parts, _) if parts.len() > 1))
         }
         Plan::Here | Plan::At(_) | Plan::Everywhere(_) | Plan::Pages(_) => None,

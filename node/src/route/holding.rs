@@ -58,12 +58,14 @@ pub(super) struct Holding<'a, E: Env> {
 
 impl<'a, E: Env> Holding<'a, E> {
     pub fn new(worker: &'a Worker<E>, across: &'a Across<E>, links: &'a [Rc<Link<E>>]) -> Holding<'a, E> {
-        let level = worker.shared.lowest_level(links.iter().map(|link| link.key.node));
         let now = Cell::new(worker.shared.env.now().mono);
         let (shared, view) = (&worker.shared, worker.shared.view.load());
+        let owners = || links.iter().map(|link| link.key.node);
+        let all_have = |level| view.as_ref().is_some_and(|view| !view.is_any_below(level, owners()));
         // Replicas have to keep the records too.
-        let keeps_records =
-            |view: &ClusterView| view.lowest_level_of_all() >= Some(FeatureLevel::WHOLE_CLUSTER);
+        let keeps_records = |view: &ClusterView| {
+            !view.is_any_below(FeatureLevel::WHOLE_CLUSTER, view.nodes.iter().map(|node| node.id))
+        };
         let is_decided = !across.answer.is_read
             && links.len() > 1
             && !shared.env.lacks_rule("F12")
@@ -71,7 +73,7 @@ impl<'a, E: Env> Holding<'a, E> {
         let is_stamped = shared.feed.has_clock()
             && !across.answer.is_read
             && links.len() > 1
-            && level >= Some(FeatureLevel::BACKUP)
+            && all_have(FeatureLevel::BACKUP)
             && !shared.env.lacks_rule("B4");
         Holding {
             stamp: is_stamped.then(Cell::default),
@@ -80,7 +82,7 @@ impl<'a, E: Env> Holding<'a, E> {
             worker,
             across,
             links,
-            can_renew: level >= Some(FeatureLevel::WHOLE_CLUSTER),
+            can_renew: all_have(FeatureLevel::WHOLE_CLUSTER),
             confirmed: now.clone(),
             renewed: now,
         }

@@ -1,13 +1,13 @@
 //! Commands that may wait for keys of several shards: BLPOP and its relatives, BLMOVE, XREAD and XREADGROUP.
 //!
-//! The command is tried without waiting: key by key in their order, or as a whole if it needs them together. If it finds nothing, the router
+//! The command is tried without waiting: at one moment, or with `router-consistency per-shard` key by key. If it finds nothing, the router
 //! waits at all owners until one of the keys has news, and tries again.
 //!
 //! Invariant: one command that takes an element is under way at a time, and its reply goes to the client. A wait takes nothing.
 
 use super::answer::{Answer, Heard};
 use super::ask::{OLDER_NODE, error_reply, hop, is_nil};
-use super::hold::{LOOK, target};
+use super::hold::{LOOK, moves_by_keys, target};
 use super::join::join;
 use super::link::WAITS;
 use super::on_copies::encoded;
@@ -16,7 +16,7 @@ use super::transaction::Across;
 use crate::env::Env;
 use crate::peer::older;
 use crate::worker::Worker;
-use engine::execute::away::{Join, Part, Plan, by_owner, in_order, wait_of};
+use engine::execute::away::{Join, Part, Plan, by_owner, each_key, in_order, wait_of};
 use engine::spec::{Group, key};
 use engine::text::number::parse_i64;
 use engine::{Error, Spec};
@@ -79,11 +79,7 @@ impl<E: Env> Worker<E> {
             .then(|| Across::new(vec![(spec, args.clone())], true, Vec::new(), answer.like(answer.to)));
         let (args, mut has_waited) = (slices(&args), false);
         // Otherwise the reply of the first owner that has news is the client's.
-        let is_one_read = answer.is_read
-            && !args.contains(&&b"$"[..])
-            && self.shared.view.load().as_ref().is_some_and(|view| {
-                self.is_spanning(view, spec, &Plan::Parts(in_order(spec, &args), Join::Streams))
-            });
+        let is_one_read = answer.is_read && !args.contains(&&b"$"[..]) && self.is_at_one_moment(spec, &args);
         let reply = loop {
             // An entry that comes behind the try is news.
             let mut last_ids = Vec::new();
@@ -93,9 +89,16 @@ impl<E: Env> Worker<E> {
             let found = match &whole {
                 Some(across) => self.reply_to(across).await.map_or(Found::Lost, Found::of),
                 None if is_one_read => self.read_streams(spec, &args, &answer).await,
-                None => self.try_each(spec, &args, &answer).await,
+                None if answer.is_read => self.try_each(spec, &args, &in_order(spec, &args), &answer).await,
+                None => self.try_pop(spec, &args, &answer, || !is_over()).await,
             };
             match found {
+                Found::Reply(reply) if is_whole && is_of_streams && !answer.is_read => {
+                    // Only in one shard do the consumers of a group take turns.
+                    let slots = spec.slots(&args).unwrap_or_default().into_iter().collect();
+                    self.router.gathering.note(&self.shared, &slots, &[], false);
+                    break reply;
+                }
                 Found::Reply(reply) => break reply,
                 Found::Lost => return self.disconnect(&connection),
                 Found::Nothing if is_over() => break connection.nil().to_vec(),
@@ -152,7 +155,7 @@ impl<E: Env> Worker<E> {
         while let Some(wait) = wait_of(spec, &args) {
             if parse_i64(args[wait.place]).is_none_or(|ms| ms < 0) {
                 // The first owner answers with the error.
-                return self.try_each(spec, &args, answer).await;
+                return self.try_each(spec, &args, &in_order(spec, &args), answer).await;
             }
             args.drain(wait.place - 1..=wait.place);
         }
@@ -169,9 +172,42 @@ impl<E: Env> Worker<E> {
         self.reply_to(&across).await.map_or(Found::Lost, Found::of)
     }
 
+    fn is_at_one_moment(&self, spec: &Spec, args: &[&[u8]]) -> bool {
+        let plan = Plan::Parts(in_order(spec, args), Join::Streams);
+        self.shared.view.load().as_ref().is_some_and(|view| self.is_spanning(view, spec, &plan))
+    }
+
+    async fn try_pop(
+        self: &Rc<Self>,
+        spec: &'static Spec,
+        args: &[&[u8]],
+        answer: &Answer<E>,
+        will_wait: impl Fn() -> bool,
+    ) -> Found {
+        if self.shared.view.load().as_ref().is_some_and(|view| moves_by_keys(view, spec, args)) {
+            return self.try_each(spec, args, &each_key(spec, args), answer).await;
+        }
+        let parts = in_order(spec, args);
+        if parts.len() < 2 || !self.is_at_one_moment(spec, args) {
+            return self.try_each(spec, args, &parts, answer).await;
+        }
+        match self.try_each(spec, args, &parts[..1], answer).await {
+            Found::Nothing => {
+                self.pop_under_holds((spec, args), answer, will_wait).await.map_or(Found::Lost, Found::of)
+            }
+            found => found,
+        }
+    }
+
     /// A pop ends at the first key that has something. A read goes on to the last.
-    async fn try_each(self: &Rc<Self>, spec: &Spec, args: &[&[u8]], answer: &Answer<E>) -> Found {
-        let (mut found, parts) = (Vec::new(), in_order(spec, args));
+    async fn try_each(
+        self: &Rc<Self>,
+        spec: &Spec,
+        args: &[&[u8]],
+        parts: &[Part],
+        answer: &Answer<E>,
+    ) -> Found {
+        let mut found = Vec::new();
         if !parts.iter().all(|part| spec.is_arity(part.args.len())) {
             // What follows the keys is missing.
             return Found::Reply(error_reply(&Error::Syntax.to_string()));

@@ -514,7 +514,8 @@ async fn open<E: Env>(shared: &Shared<E>, link: &Link<E>) -> Result<(E::Stream, 
             me.map(|me| Greeting::Wish(words(&format!("CLIENT SETNAME {NAME}{me}:{}", key.client & !ASIDE))));
         let no_touch = link.is_no_touch.get().then(|| Greeting::Wish(words("CLIENT NO-TOUCH ON")));
         let select = (key.db != 0).then(|| Greeting::Need(words(&format!("SELECT {}", key.db))));
-        let order = link.is_ordered.get().then(|| Greeting::Need(words("CLUSTER HOP ORDERED")));
+        let order = if key.is_shared() { "CLUSTER HOP ORDERED SHARED" } else { "CLUSTER HOP ORDERED" };
+        let order = link.is_ordered.get().then(|| Greeting::Need(words(order)));
         let share = (key.client == WAITS).then(|| Greeting::Need(words("CLUSTER HOP SHARE")));
         let mark = Greeting::Wish(words("CLUSTER HOP MARK"));
         let greeting: Vec<_> =
@@ -564,6 +565,12 @@ pub async fn connect<E: Env>(
 ) -> Result<(E::Stream, Vec<u8>), Refused> {
     let greeting: Vec<Greeting> = greeting.iter().cloned().map(Greeting::Need).collect();
     greet(shared, id, &greeting).await.map(|opened| (opened.stream, opened.input))
+}
+
+/// A connection to a node, for questions of this node's own.
+pub(crate) async fn call_up<E: Env>(shared: &Shared<E>, id: NodeId) -> Option<peer::Connection<E::Stream>> {
+    let opened = tokio::time::timeout(OPEN, greet(shared, id, &[])).await.ok()?.ok()?;
+    Some(peer::Connection::new(opened.stream, GREETING_SILENCE))
 }
 
 /// Where a node listens for clients.

@@ -13,6 +13,7 @@
 mod all_keys;
 pub mod answer;
 mod ask;
+mod catch_up;
 pub(crate) mod commits;
 pub mod dry_run;
 pub mod everywhere;
@@ -31,6 +32,7 @@ mod older_copies;
 pub mod on_copies;
 pub mod pages;
 pub(crate) mod pipeline;
+mod pops;
 mod probe;
 mod scope;
 mod scratch;
@@ -68,6 +70,7 @@ pub struct Router<E: Env> {
     gathering: gather::Gathering,
     pub(crate) unused_groups: RefCell<unused_groups::UnusedGroups>,
     groups: group_commit::Groups<E>,
+    pops: pops::PopQueues,
     /// Each client whose pipeline spans nodes has a reference.
     pipelines: Rc<()>,
     /// A client is parked until the reply to its last command here may leave.
@@ -84,6 +87,7 @@ impl<E: Env> Default for Router<E> {
             gathering: Default::default(),
             unused_groups: RefCell::default(),
             groups: Default::default(),
+            pops: Default::default(),
             pipelines: Rc::default(),
             awaits_release: Cell::new(false),
         }

@@ -113,7 +113,11 @@ async fn serve<E: Env>(
     worker: usize,
     mut jobs: mpsc::UnboundedReceiver<Order>,
 ) {
-    let mut scratch = Scratch::new(&shared.engine, scripts, [shared.env.rand(), shared.env.rand()]);
+    // The same at all routers, since a scan of copies may go on at another one.
+    let cluster =
+        shared.topology.load().as_ref().and_then(|topology| topology.cluster.0.last_chunk().copied());
+    let order = u64::from_le_bytes(cluster.unwrap_or_default());
+    let mut scratch = Scratch::new(&shared.engine, scripts, [order, shared.env.rand()]);
     let mut local = Local::new(shared.env.rand(), shared.inboxes[worker].clone());
     let stats = shared.stats_of(Thread::Copies(worker));
     while let Some((job, done)) = jobs.recv().await {

@@ -37,7 +37,7 @@ impl<E: Env> Worker<E> {
         let targets = view.hints.iter().map(|hint| hint.to);
         self.is_strict()
             && !super::send::is_watch(spec)
-            && view.lowest_level(owners.chain(targets)) >= Some(FeatureLevel::ONE_SERVER)
+            && !view.is_any_below(FeatureLevel::ONE_SERVER, owners.chain(targets))
     }
 
     /// Sends `count` commands of a pipeline. `spec`: one of them, which is a write if there is any.

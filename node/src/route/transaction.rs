@@ -111,8 +111,13 @@ impl<E: Env> Worker<E> {
 
     /// Carries it out. `None`: some parts may have run, or its client is gone.
     pub(super) async fn reply_to(self: &Rc<Self>, across: &Across<E>) -> Option<Vec<u8>> {
+        self.reply_since(across, self.shared.env.now().mono).await
+    }
+
+    /// As [`Worker::reply_to`], with `router-hold` counted from `begun`.
+    pub(super) async fn reply_since(self: &Rc<Self>, across: &Across<E>, begun: Mono) -> Option<Vec<u8>> {
         let connection = &across.answer.connection;
-        across.begun.set(self.shared.env.now().mono);
+        across.begun.set(begun);
         let outcome = loop {
             let mut links = Vec::new();
             let outcome = self.attempt(across, &mut links).await;
@@ -213,6 +218,9 @@ impl<E: Env> Worker<E> {
         }
         if self.shared.state.commits.is_closed() {
             return Err(again());
+        }
+        if *is_command && queue[0].0.has(flag::FIRST_KEY) {
+            return self.attempt_pop(across, &view, links).await;
         }
         let mut shares = match self.shares_of(across, &view).await? {
             Ok(shares) => shares,

@@ -25,6 +25,7 @@ impl<E: Env> Worker<E> {
             spec.command.group == Group::Series || args.iter().any(|arg| arg.eq_ignore_ascii_case(b"CLAIM"))
         });
         !runs_again
+            && !answer.connection.routed().is_held_up.get()
             && !self.has_own_links(&answer.connection)
             && !self.shared.pause.holds_writes(self.shared.env.now().mono)
             && view.lowest_level([node]) >= Some(FeatureLevel::ONE_SERVER)

@@ -8,6 +8,7 @@
 //!
 //! Invariant: all replies and events derive from [`Picture`], and a cluster's from its one view.
 
+pub(crate) mod drain;
 pub mod events;
 pub mod follow;
 mod picture;

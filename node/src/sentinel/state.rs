@@ -9,6 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+/// How long the name of a new primary is held back. Choice: below the timeouts of clients. It may never come to serve.
+pub(super) const SWITCH_MAX: Duration = Duration::from_secs(1);
+
 /// See the module's head.
 pub struct SentinelState {
     /// The commands that these clients find.
@@ -37,15 +40,13 @@ impl SentinelState {
     /// the former one, and repeat what that has not answered.
     #[cold]
     pub(crate) fn is_switching(&self, view: &ClusterView, now: Mono) -> bool {
-        /// Choice: below the timeouts of clients. A new primary may never come to serve.
-        const WAIT_MAX: Duration = Duration::from_secs(1);
         let is_replaced = |group: &Group| {
             let announced = NodeId::from_hex(group.primary.id.as_bytes()).and_then(|id| view.node(&id));
             announced.is_some_and(|node| !node.serves_slots())
         };
         let told = self.told();
         told.own.iter().any(is_replaced)
-            && now < *proto::lock(&self.waiting_since).get_or_insert(now) + WAIT_MAX
+            && now < *proto::lock(&self.waiting_since).get_or_insert(now) + SWITCH_MAX
     }
     fn options(&self) -> MutexGuard<'_, BTreeMap<(String, String), String>> {
         self.options.lock().unwrap_or_else(PoisonError::into_inner)

@@ -269,6 +269,12 @@ impl<E: Env> Connection<E> {
         self.sleeps.set(session.ticket.sleeps_with(&self.waker));
         self.sleeps.get()
     }
+    /// Lets it try its command again.
+    pub(super) fn unpark(&self) {
+        self.set_phase(Phase::Ready);
+        self.has_deferred.set(true);
+        self.wake();
+    }
     /// Its command runs on another thread. Pushed messages follow the reply, since they may outdate it.
     pub(super) fn begin_long_command(&self) {
         self.is_long_command.set(true);
@@ -401,6 +407,13 @@ impl<E: Env> Connection<E> {
                 Phase::Closing if self.session.borrow().ticket.is_used() => {
                     self.session.borrow_mut().leave_lock_queue()
                 }
+                // As in Redis, a client that leaves during CLIENT PAUSE takes its commands along. A pop would lose its element.
+                Phase::Parked if copied < OWN_READ_BYTES && self.is_paused(worker) => {
+                    self.is_listening.set(false);
+                    if !std::task::ready!(self.read_aside(cx, worker, &mut copied)) {
+                        self.set_phase(Phase::Closed);
+                    }
+                }
                 // Its turn comes when the batch was run, or the slot is free.
                 Phase::Closing | Phase::InBatch | Phase::Parked => {
                     self.is_listening.set(false);
@@ -464,6 +477,12 @@ impl<E: Env> Connection<E> {
                 }
             }
         }
+    }
+
+    fn is_paused(&self, worker: &Worker<E>) -> bool {
+        self.is_postponed.get()
+            && !self.has_values.get()
+            && worker.shared.pause.holds_writes(worker.shared.env.now().mono)
     }
 
     /// Its command runs elsewhere, and will be answered soon.

@@ -8,13 +8,14 @@ use crate::env::Env;
 use crate::observe::census::Look;
 use crate::shared::batch_state::BatchState;
 use crate::shared::tallies::Tally;
-use engine::ExecContext;
-use engine::execute::admission::route;
+use engine::execute::admission::{Route, route};
 use engine::execute::hop::HOLD_MAX;
 use engine::execute::session::Face;
 use engine::keys::evict;
 use engine::keys::waiters::Waiter;
-use proto::Mono;
+use engine::spec::flag;
+use engine::{ExecContext, Session};
+use proto::{Mono, Slot};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -126,6 +127,11 @@ impl<E: Env> Worker<E> {
             if connection.uncork_if_slow() || connection.is_routed() && connection.is_behind() {
                 connection.wake();
             }
+            let is_queued_link = |session: &Session| session.face == Face::Hop && session.ticket.is_used();
+            if connection.phase() == Phase::Parked && is_queued_link(&connection.session.borrow()) {
+                // The script that it waits for may have become slow (F13).
+                connection.unpark();
+            }
             self.check_output(&connection, settings, now);
             // What a replica has not got stands in the feed, and its link counts it.
             let is_replica = connection.session.borrow().is_replica;
@@ -185,9 +191,19 @@ impl<E: Env> Worker<E> {
 
     fn is_misplaced(&self, connection: &Connection<E>, waiter: &Waiter, batch_state: &BatchState) -> bool {
         let (session, flags) = (connection.session.borrow(), waiter.spec().command.flags);
-        self.with_exec_context(batch_state, |context| {
-            route(context, &session, &waiter.slots(), flags).is_err()
-        })
+        // It may have come with ASKING.
+        let routing =
+            |context: &mut ExecContext| route(context, &session, &waiter.slots(), flags | flag::ASKING);
+        let keyspace = &self.shared.engine.keyspace;
+        let is_missing = |key: &Vec<u8>| {
+            let guard = keyspace.lock_soon(Slot::of_key(key));
+            guard.is_some_and(|guard| guard.db(waiter.db).get(key, keyspace.hash(key)).is_none())
+        };
+        match self.with_exec_context(batch_state, routing) {
+            // A missing key will be made at the target of the move.
+            Ok(Route::HereOrAsk(_)) => session.face != Face::Cluster && waiter.keys().iter().any(is_missing),
+            routing => routing.is_err(),
+        }
     }
 
     /// Runs `f` with what commands run with, on behalf of no client.
@@ -329,7 +345,6 @@ mod tests {
     use crate::config::{Config, NodeSettings};
     use crate::env::Real;
     use crate::observe::census::{Census, report};
-    use proto::Slot;
     use std::sync::Arc;
     use storage::{Expiry, MemDisk};
 

@@ -236,6 +236,9 @@ impl<E: Env> Worker<E> {
 
     async fn serve(self: Rc<Self>) {
         self.shared.env.step_forward();
+        if self.index == 0 && self.shared.settings().is_cluster {
+            spawn_local(self.clone().run_catch_up_rounds());
+        }
         loop {
             self.turn();
             if self.is_stopped.get() {
@@ -369,9 +372,7 @@ impl<E: Env> Worker<E> {
         *self.retry.borrow_mut() = Retry::Now;
         for connection in self.parked.take() {
             if connection.phase() == Phase::Parked {
-                connection.set_phase(Phase::Ready);
-                connection.has_deferred.set(true);
-                connection.wake();
+                connection.unpark();
             }
         }
     }

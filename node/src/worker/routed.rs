@@ -23,6 +23,7 @@ use engine::execute::away::{Join, Plan, is_for_all_nodes};
 use engine::execute::session::ReplyMode;
 use engine::execute::transaction;
 use engine::regions::home::is_for_home;
+use engine::script::run::flags_of;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Args, Error, Session, Spec};
 use proto::{ClusterView, NodeId, Slot};
@@ -118,15 +119,30 @@ impl<E: Env> Worker<E> {
                 self.await_answers(connection, false);
                 break;
             }
+            if is_strict
+                && (connection.session.borrow().takes_pushes() || matches!(way, Way::Alone))
+                && self.must_catch_up(connection, view, batch.items[at].spec, end - at)
+            {
+                break;
+            }
+            let is_held = is_paused
+                && self.is_held_by_pause(connection, &way, &batch.args(&batch.items[at]), batch_state);
+            if is_held || connection.is_postponed.get() && matches!(way, Way::Away(..) | Way::Transaction(..))
+            {
+                self.postpone(connection, is_held);
+            }
             let is_first_away =
                 is_strict && matches!(way, Way::Away(..) | Way::Transaction(..)) && !routed.is_awaiting();
-            if is_first_away && self.awaits_own_copies(connection, view)
+            if is_held
+                || is_first_away && self.awaits_own_copies(connection, view)
                 || matches!(way, Way::Away(spec, _) if spec.has(flag::BLOCKING) && self.shared.state.commits.is_closed())
                 || matches!(way, Way::Alone)
                     && self.would_miss_events(connection, &batch.args(&batch.items[at]), view)
             {
                 connection.set_phase(Phase::Parked);
                 self.parked.borrow_mut().push(connection.clone());
+                // It is read on, to see it leave.
+                connection.wake();
                 return self.put_off(connection, batch, at..end);
             }
             routed.go_by(seen);
@@ -147,6 +163,7 @@ impl<E: Env> Worker<E> {
                         batch.copy_raw(at..at + stretch.count, 0),
                         stretch.count,
                     );
+                    routed.caught_up.admit(stretch.count);
                     at += stretch.count;
                     break;
                 }
@@ -164,6 +181,7 @@ impl<E: Env> Worker<E> {
                 Way::Alone | Way::Unwatch => 1,
                 _ => 0,
             };
+            let count = routed.caught_up.admit(count);
             routed.pipeline.advance(count.max(1));
             self.send_on_its_way(batch, &batch.items[at], connection, view, way);
             connection.session.borrow_mut().is_sent_on = false;
@@ -238,6 +256,28 @@ impl<E: Env> Worker<E> {
         stretch
     }
 
+    /// Whether CLIENT PAUSE at this node holds a command for another one.
+    fn is_held_by_pause(
+        &self,
+        connection: &Connection<E>,
+        way: &Way,
+        args: Args,
+        batch_state: &BatchState,
+    ) -> bool {
+        let flags = match way {
+            Way::Away(spec, _) => match spec.command.run {
+                Handler::Script(script) => flags_of(&self.shared.engine, script, args, spec.command.flags),
+                _ => spec.command.flags,
+            },
+            Way::Transaction(..) => {
+                connection.session.borrow().multi.as_ref().map_or(0, |multi| multi.flags())
+            }
+            _ => return false,
+        };
+        let reads = if batch_state.status.is_paused_for_all { flag::READONLY | flag::SCRIPT } else { 0 };
+        flags & (flag::WRITE | flag::MAY_REPLICATE | reads) != 0
+    }
+
     /// F16: whether a crash could still undo the client's last command here. Another shard would keep its next one.
     fn awaits_own_copies(&self, connection: &Connection<E>, view: &ClusterView) -> bool {
         let must_wait = self.shared.state.is_gated.load(Ordering::Acquire)
@@ -264,11 +304,16 @@ impl<E: Env> Worker<E> {
     /// This node was a primary, and is a replica now. Sentinel disconnects the clients of such a server, so that they ask for the new
     /// one. Other clients stay, and read from the new primary. So does a tool that changes roles.
     pub(super) fn lose_primary(&self, connection: &Rc<Connection<E>>) {
-        let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else { return };
+        let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else {
+            return connection.client.is_leaving.store(false, Ordering::Relaxed);
+        };
         let routed = connection.routed();
         routed.has_lost_primary.set(true);
         let is_application = routed.has_used_keys.get() || connection.session.borrow().is_subscribed();
-        if is_application && !connection.client.is_listener() && self.shared.has_sentinels(&view) {
+        let is_leaving =
+            is_application && !connection.client.is_listener() && self.shared.has_sentinels(&view);
+        connection.client.is_leaving.store(is_leaving, Ordering::Relaxed);
+        if is_leaving {
             routed.is_leaving.set(true);
             if connection.phase() == Phase::Ready && !connection.has_deferred.get() {
                 connection.close(true);
@@ -455,6 +500,9 @@ impl<E: Env> Worker<E> {
                         && !is_read_here(spec, home(view)) =>
             {
                 Way::Away(spec, Plan::At(home(view)))
+            }
+            Plan::Here if is_publish(spec) && self.shared.state.hearing.has_routers() => {
+                Way::Away(spec, Plan::Everywhere(Join::Sum))
             }
             Plan::Here => match of_all_nodes(view, door, spec, &args) {
                 Ok(Some(how)) => Way::Away(spec, Plan::Everywhere(how)),

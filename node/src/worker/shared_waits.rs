@@ -6,9 +6,10 @@ use super::connection::Connection;
 use crate::client::inbox::ClientMessage;
 use crate::env::Env;
 use crate::env::task::spawn_local;
+use crate::shared::Shared;
 use crate::shared::held_replies::Ending;
 use engine::execute::hop::refuse;
-use engine::keys::waiters::Waiter;
+use engine::keys::waiters::{SlotWaiters, Waiter};
 use engine::{Error, Session};
 use proto::resp::Reply;
 use std::rc::Rc;
@@ -19,6 +20,9 @@ use tokio::task::JoinHandle;
 
 /// For a wait that ends as if its time were up.
 pub(super) const TIME_UP: ClientMessage = ClientMessage::Unblock { is_error: false, count: None };
+
+/// F20: time for a router to come for an element. Choice: some round trips between zones. Its client may have taken another, or left.
+const TURN: Duration = Duration::from_millis(50);
 
 const SEND_AGAIN: Error =
     Error::text("TRYAGAIN The keys of a blocked command are in use, or at another node");
@@ -68,6 +72,9 @@ impl<E: Env> Worker<E> {
         if let Some(timer) = timer {
             timer.abort();
         }
+        if waiter.takes_turn && matches!(note, ClientMessage::Reply { .. }) {
+            spawn_local(pass_turns(self.shared.clone(), waiter.clone()));
+        }
         let (mut out, mut ending) =
             (Reply::encoded(format!(">2\r\n:{id}\r\n").into_bytes()), Ending::default());
         match note {
@@ -105,6 +112,18 @@ impl<E: Env> Worker<E> {
     pub(super) fn refuse_shared_waits_of(&self, link: &Connection<E>) {
         if link.session.borrow().next_shared_wait.is_some() {
             self.refuse_shared_waits(|other, _| other.id == link.id);
+        }
+    }
+}
+
+async fn pass_turns<E: Env>(shared: Arc<Shared<E>>, waiter: Arc<Waiter>) {
+    tokio::time::sleep(TURN).await;
+    for slot in waiter.slots() {
+        let mut guard = shared.lock_in_turn(slot).await;
+        if let Some(side) =
+            guard.state_mut().side.as_mut().and_then(|side| side.downcast_mut::<SlotWaiters>())
+        {
+            side.pass_turns(&waiter);
         }
     }
 }

@@ -122,6 +122,8 @@ impl<E: Env> Worker<E> {
             (None, Some(count)) if connection.phase() == Phase::Waiting => {
                 (connection.client.command.load(Ordering::Relaxed) - 1, count)
             }
+            // The wait that was meant has ended, and another has begun.
+            (None, None) if connection.client.waits_away.load(Ordering::Relaxed) => return,
             (None, None) if connection.is_routed() => return self.unblock_away(connection, is_error),
             _ => return,
         };

@@ -169,7 +169,13 @@ pub fn by_slot(spec: &Spec, args: Args) -> Option<Vec<(Slot, Vec<usize>)>> {
 /// The command for each key alone, if it can be split so.
 pub fn by_key(spec: &Spec, args: Args) -> Option<Plan> {
     let join = per_key(spec).filter(|_| wait_of(spec, args).is_none() && !has_common_limit(spec, args))?;
-    Some(Plan::Parts(cut(spec, args, |_, _| None), join))
+    Some(Plan::Parts(each_key(spec, args), join))
+}
+
+/// One part for each key.
+#[doc(hidden)]
+pub fn each_key(spec: &Spec, args: Args) -> Vec<Part> {
+    cut(spec, args, |_, _| None)
 }
 
 /// One part for each owner.

@@ -7,7 +7,7 @@ use super::outcome::{Again, Unfinished};
 use super::session::{Multi, Step};
 use super::waiting::Wanted;
 use super::{
-    Outcome, abort, conclude, decision, hop, keys, lend, paused, push, refuse_abroad, remember, run_engine,
+    Outcome, conclude, decision, hop, keys, lend, paused, push, refuse_abroad, remember, run_engine,
     run_nested_host, run_one, transaction,
 };
 use crate::acl::Context;
@@ -91,7 +91,7 @@ pub(super) fn exec(
     }
     let locked = transaction::with_watched(session, &slots);
     let wanted = Wanted::by_command(context, &locked);
-    if let Some(outcome) = wanted.await_turn(context, session).map_err(|error| abort(&error))? {
+    if let Some(outcome) = wanted.await_turn(context, session).map_err(hop::abort_unless_misplaced)? {
         return Ok(outcome);
     }
     let engine = context.engine;
@@ -101,7 +101,9 @@ pub(super) fn exec(
         Err(slot) if wanted.is_beside_reservation(context, slot, flags, hashes()) => {
             return Ok(wanted.retry(context, session, slot));
         }
-        Err(slot) => return wanted.wait_for(context, session, Some(slot)).map_err(|error| abort(&error)),
+        Err(slot) => {
+            return wanted.wait_for(context, session, Some(slot)).map_err(hop::abort_unless_misplaced);
+        }
     };
     wanted.note_held(context, session);
     admission::check_import(session)?;

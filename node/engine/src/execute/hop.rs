@@ -33,6 +33,11 @@ fn is_misplaced(error: &Error) -> bool {
     error.is_unrun() || matches!(error, Error::CrossSlot | Error::ReadOnlyReplica) || error.code() == "ASK"
 }
 
+/// The error for EXEC. A router sends a misplaced transaction again.
+pub(super) fn abort_unless_misplaced(error: Error) -> Error {
+    if is_misplaced(&error) { error } else { super::abort(&error) }
+}
+
 /// Whether this node's router sends a refused command on, so that its client sees no error.
 pub(super) fn is_for_router(context: &ExecContext, session: &Session, spec: &Spec, error: &Error) -> bool {
     let is_about_data = match spec.command.run {
@@ -128,6 +133,12 @@ pub(super) fn run(
     match (args[2], &args[3..]) {
         (b"MARK", []) => session.marks_refusals = true,
         (b"ORDERED", []) => session.is_ordered = true,
+        (b"ORDERED", [b"SHARED"]) => (session.is_ordered, session.is_shared_link) = (true, true),
+        (b"FIRST", []) => {
+            let first = session.multi.as_ref().and_then(|multi| multi.first_key);
+            out.int(first.map_or(-1, |number| number as i64));
+            return Ok(Outcome::Done);
+        }
         (b"BEGIN", []) => implicit::begin(session),
         (b"VERSION", [slots]) => return version::run(context, slots, out),
         (b"OWNERS", []) => {
@@ -273,6 +284,7 @@ fn hold(
         let hold = context.engine.keyspace.holds().take(held);
         let multi = session.multi.as_mut().expect("admitted");
         (multi.hold, multi.held_at_ms) = (Some((hold, context.now.mono)), context.now.wall.0);
+        multi.first_key = implicit::first_key(multi, &mut keys);
         out.simple("HELD");
     }
     conclude(context, session, &mut keys, &[]);
@@ -289,9 +301,8 @@ fn admit(context: &mut ExecContext, session: &Session, hop: &Spec) -> Result<(u6
     // A client that has sent no MULTI need not have the right to EXEC.
     let exec = context.engine.table.declared(b"exec").expect("EXEC is declared");
     let exec = if multi.lending.is_some() || multi.is_implicit { hop } else { exec };
-    let abort = |error: Error| if is_misplaced(&error) { error } else { super::abort(&error) };
-    admission::admit(context, session, exec, &[b"exec"]).map_err(abort)?;
-    session.check_queue().map_err(abort)?;
+    admission::admit(context, session, exec, &[b"exec"]).map_err(abort_unless_misplaced)?;
+    session.check_queue().map_err(abort_unless_misplaced)?;
     Ok((multi.flags(), multi.slots().into_vec()))
 }
 
@@ -356,7 +367,7 @@ pub(super) fn paused_for_holder(keys: &mut Keys<'_>, slots: &[Slot]) -> Option<S
     })
 }
 
-/// `CLUSTER AWAIT key [key ...]` waits until one of the keys exists, and takes nothing.
+/// `CLUSTER AWAIT key [key ...]` waits until one of the keys exists, and takes nothing. On a shared link it gets a *turn* (F20).
 pub fn await_keys(cx: &mut Cx) -> Result<(), Error> {
     let keys = &cx.args[2..];
     match keys.iter().any(|key| cx.keys.exists(key)) {

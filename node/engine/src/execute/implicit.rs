@@ -5,7 +5,7 @@
 use super::admission;
 use super::session::{Face, Multi};
 use crate::keys::Keys;
-use crate::spec::{FlowCommand, Handler};
+use crate::spec::{FlowCommand, Handler, flag};
 use crate::{Args, Error, ExecContext, Session, Spec};
 
 const AWAITED: Error = Error::text("ERR A blocked client is to be served between these commands");
@@ -45,4 +45,11 @@ pub(super) fn check(context: &ExecContext, session: &Session, keys: &mut Keys<'_
         }
     }
     Ok(())
+}
+
+/// If the transaction is one pop: the number of its first key that exists.
+pub(super) fn first_key(multi: &Multi, keys: &mut Keys<'_>) -> Option<usize> {
+    let (spec, args) = multi.queue.first().filter(|(spec, _)| spec.has(flag::FIRST_KEY))?;
+    let args = Vec::from_iter(args.iter().map(Vec::as_slice));
+    spec.key_positions(&args)?.iter().position(|place| keys.peek(args[*place]).is_some())
 }

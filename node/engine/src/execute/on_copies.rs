@@ -91,7 +91,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// `scripts` is empty, and lets the caller stop a script.
+    /// `scripts` is empty, and lets the caller stop a script. The first half of `seed` decides the order of the elements of copies.
     pub fn new(like: &Engine, scripts: Arc<Scripts>, seed: [u64; 2]) -> Scratch {
         let writes = Arc::<Writes>::default();
         let engine = Engine { feed: writes.clone(), scripts, ..own_engine(like, seed) };
@@ -123,6 +123,7 @@ impl Scratch {
             min_replicas_to_write: 0,
             region_homes: Default::default(),
             notify_keyspace_events: conditions.events,
+            thresholds: storage::Thresholds { hash_seed: self.seed[0], ..context.settings.thresholds },
             ..context.settings.clone()
         };
         let full = conditions.is_full.then(|| Settings {
@@ -391,6 +392,11 @@ impl Host for Confined<'_> {
             // The message is sent with the writes, when it is known that they count.
             out.int(0);
             return Ok(HostOutcome::Replayed);
+        }
+        if spec.has(flag::WAITS) && spec.command.group == crate::spec::Group::Generic {
+            // WAIT and WAITAOF: this node cannot count the copies of other shards.
+            out.raw(if args.len() > 3 { b"*2\r\n:0\r\n:0\r\n" } else { b":0\r\n" });
+            return Ok(HostOutcome::Done);
         }
         if spec.has(flag::ADMIN | flag::WRITE | flag::WHOLE_DB) || !spec.command.keys.is_empty() {
             self.beyond = Some("a command of the server");

@@ -77,6 +77,8 @@ pub struct Session {
     pub marks_refusals: bool,
     /// CLUSTER HOP ORDERED was sent: nothing runs behind a command that gets ASK.
     pub(crate) is_ordered: bool,
+    /// CLUSTER HOP ORDERED SHARED was sent: the commands are those of many clients.
+    pub(crate) is_shared_link: bool,
     /// CLUSTER HOP SHARE was sent: the blocked commands of many clients wait side by side. The next one gets this id.
     #[doc(hidden)]
     pub next_shared_wait: Option<u64>,
@@ -173,6 +175,7 @@ impl Session {
             is_sent_on: false,
             marks_refusals: false,
             is_ordered: false,
+            is_shared_link: false,
             next_shared_wait: None,
             never_waits: false,
             reply_mode: ReplyMode::On,
@@ -370,6 +373,7 @@ impl Session {
             is_sent_on: self.is_sent_on,
             marks_refusals: self.marks_refusals,
             is_ordered: self.is_ordered,
+            is_shared_link: self.is_shared_link,
             next_shared_wait: self.next_shared_wait,
             never_waits: self.never_waits,
             reply_mode: self.reply_mode,
@@ -489,6 +493,8 @@ pub struct Multi {
     pub(super) label: Option<Vec<u8>>,
     /// A router has begun it for commands that were sent without MULTI: see [`super::implicit`].
     pub(super) is_implicit: bool,
+    /// For a pop that is held: the number of its first key that exists.
+    pub(super) first_key: Option<usize>,
     /// The commands are a router's own.
     pub(super) lending: Option<Box<Lending>>,
     /// It is a part of a transaction whose decision outlives a node: see [`super::decision`].

@@ -56,6 +56,7 @@ impl<'a> Wanted<'a> {
             // BUSY would end the migration or the link.
             return Ok(Some(Outcome::again_later()));
         }
+        self.spare_shared_link(context, session)?;
         // A client ahead gets BUSY and leaves. The node's own work stays.
         let busy =
             context.busy_script().filter(|_| context.engine.keyspace.lock_queue().is_global_lock_awaited());
@@ -95,10 +96,23 @@ impl<'a> Wanted<'a> {
         {
             return Err(busy);
         }
+        self.spare_shared_link(context, session)?;
         let taken = LockSet::new(slot.as_slice(), slot.is_none());
         context.engine.keyspace.lock_queue().miss(&mut session.ticket, &self.locks(), &taken, true);
         session.waits_for_lock = true;
         Ok(Outcome::Busy(named))
+    }
+
+    /// F13: other clients' commands would wait behind this one. The router sends it again, over a link of its own.
+    fn spare_shared_link(self, context: &ExecContext, session: &Session) -> Result<(), Error> {
+        /// Choice: far above the cost of two new connections.
+        const SLOW_MS: u64 = 50;
+        let scripts = &context.engine.scripts.control;
+        let is_slow = |slot: &Slot| scripts.busy_with(*slot, context.now.mono, SLOW_MS).is_some();
+        if session.is_shared_link && self.slots.iter().any(is_slow) {
+            return Err(Error::text("TRYAGAIN A slow script uses the slot of a key"));
+        }
+        Ok(())
     }
 
     /// Whether a short command on these keys has only met a long one on other keys of the slot. It must not wait for the end of that.

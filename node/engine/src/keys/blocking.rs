@@ -40,6 +40,7 @@ pub fn enqueue(
         timeout_ms: request.timeout_ms,
         ends_on_error: request.ends_on_error,
         runs_again: request.runs_again,
+        takes_turn: spec.has(flag::FOR_ROUTER) && session.next_shared_wait.is_some(),
         phase: AtomicU8::new(WAITING),
         mailbox: mailbox.clone(),
     });
@@ -67,8 +68,8 @@ impl Served {
 /// called for each of them, with what serving it is replayed as.
 pub fn serve<'g>(keys: &mut Keys<'g>, rng: &mut Rng, each: &mut dyn FnMut(&mut Keys<'g>, Served)) {
     while let Some((db, key)) = keys.effects.ready.pop() {
-        let (slot, mut place) = (Slot::of_key(&key), 0);
-        loop {
+        let (slot, mut place, mut turn) = (Slot::of_key(&key), 0, None);
+        while turn.is_none() {
             // Of thousands that wait for one element, those behind the first are not tried.
             let is_there = is_there(keys, db, &key);
             let Some(waiter) = keys.side(slot).nth(db, &key, place, is_there) else { break };
@@ -81,6 +82,7 @@ pub fn serve<'g>(keys: &mut Keys<'g>, rng: &mut Rng, each: &mut dyn FnMut(&mut K
                     for slot in waiter.slots() {
                         keys.side(slot).forget(&waiter);
                     }
+                    turn = waiter.takes_turn.then_some(waiter.session);
                     each(keys, Served { waiter, reply });
                     continue;
                 }
@@ -88,6 +90,13 @@ pub fn serve<'g>(keys: &mut Keys<'g>, rng: &mut Rng, each: &mut dyn FnMut(&mut K
                 Attempt::Nothing => {}
             }
             place += 1;
+        }
+        if keys.cluster.is_some() {
+            keys.side(slot).set_turn(db, &key, turn);
+        }
+        if turn.is_some() {
+            // The pop of that client lets the next one have a turn.
+            keys.effects.ready.retain(|other| (other.0, &other.1) != (db, &key));
         }
     }
 }
@@ -110,7 +119,7 @@ enum Attempt {
 fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt {
     let args: SmallVec<[&[u8]; 8]> = waiter.args.iter().map(|a| a.as_slice()).collect();
     let Some(slots) = waiter.spec.slots(&args) else { return Attempt::Nothing };
-    if !keys.locks.try_extend(&slots) || is_any_moving(keys, &slots) {
+    if !keys.locks.try_extend(&slots) || !waiter.takes_turn && is_any_moving(keys, &slots) {
         return Attempt::Retry;
     }
     if waiter.spec.has(flag::READONLY) && lacks_values(keys, waiter, &args) {

@@ -68,6 +68,9 @@ pub struct Waiter {
     pub timeout_ms: u64,
     pub(super) ends_on_error: bool,
     pub runs_again: bool,
+    /// F20: it stands for a client of a router, which comes for the element later. Meanwhile nobody behind it is served.
+    #[doc(hidden)]
+    pub takes_turn: bool,
     pub(super) phase: AtomicU8,
     pub(super) mailbox: Arc<dyn Mailbox>,
 }
@@ -139,6 +142,8 @@ struct Queue {
     waiters: VecDeque<Arc<Waiter>>,
     /// How many of them learn of errors: also of one that says that the key is gone.
     told: usize,
+    /// The session of the waiter that has the turn, until the key changes.
+    turn: Option<u64>,
 }
 
 impl Queue {
@@ -228,6 +233,30 @@ impl SlotWaiters {
                 queue.get_mut().remove(waiter);
                 if queue.get().waiters.is_empty() {
                     queue.remove();
+                }
+            }
+        }
+    }
+    pub(super) fn set_turn(&mut self, db: u16, key: &[u8], turn: Option<u64>) {
+        if let Some(queue) = self.waiters.get_mut(&name(db, key)) {
+            queue.turn = turn;
+        }
+    }
+    /// Passes on the turns that a waiter has not used. Clients that pop for themselves run their commands again.
+    #[doc(hidden)]
+    pub fn pass_turns(&mut self, of: &Waiter) {
+        for key in &of.keys {
+            let Some(queue) = self.waiters.get_mut(&name(of.db, key)) else { continue };
+            if queue.turn.take_if(|turn| *turn == of.session).is_none() {
+                continue;
+            }
+            for next in queue.waiters.iter().filter(|next| next.is_waiting()) {
+                if !next.takes_turn {
+                    next.ask_again();
+                } else if next.claim() {
+                    queue.turn = Some(next.session);
+                    next.mailbox.deliver(next.session, b"+OK\r\n".to_vec(), 0);
+                    break;
                 }
             }
         }

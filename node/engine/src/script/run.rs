@@ -123,7 +123,8 @@ fn prepare(context: &mut ExecContext, command: ScriptCommand, args: Args) -> Res
 }
 
 /// Flags of a script's command, as the script says; as they are declared where it does not.
-pub(crate) fn flags_of(engine: &Engine, command: ScriptCommand, args: Args, declared: u64) -> u64 {
+#[doc(hidden)]
+pub fn flags_of(engine: &Engine, command: ScriptCommand, args: Args, declared: u64) -> u64 {
     let flags = match command {
         ScriptCommand::Eval { is_sha, .. } => find_script(engine, args[1], is_sha).ok().map(|s| s.flags),
         ScriptCommand::Function { .. } => {
@@ -193,7 +194,13 @@ pub fn keep(engine: &Engine, text: &[u8]) {
 }
 
 /// Whether a script of these flags may run here. Follows `scriptPrepareForRun`.
-fn check(context: &ExecContext, session: &Session, prepared: &Prepared, is_oom: bool) -> Result<(), Error> {
+fn check(
+    context: &ExecContext,
+    session: &Session,
+    prepared: &Prepared,
+    args: Args,
+    is_oom: bool,
+) -> Result<(), Error> {
     let flags = prepared.known.flags;
     let status = &context.status;
     let is_stale = status.is_replica && !status.is_link_up && !context.settings.replica_serve_stale_data;
@@ -215,7 +222,10 @@ fn check(context: &ExecContext, session: &Session, prepared: &Prepared, is_oom: 
     }
     if !flags.has(ScriptFlags::NO_WRITES) {
         let is_refused = status.is_replica && context.settings.replica_read_only && !session.is_primary_link;
-        if is_refused && context.cluster.is_none() {
+        // In a cluster a key or the router leads to a primary.
+        let stays_here = context.cluster.is_none()
+            || args[2] == b"0" && session.face == crate::execute::session::Face::Cluster;
+        if is_refused && stays_here {
             return Err(Error::text("READONLY Can not run script with write flag on readonly replica"));
         }
         if prepared.is_ro {
@@ -268,7 +278,7 @@ pub(crate) fn execute(
     }
     let slots = spec.slots(args).unwrap_or_default();
     let route = admission::route(context, session, &slots, flags)?;
-    if let Err(error) = check(context, session, &prepared, is_oom) {
+    if let Err(error) = check(context, session, &prepared, args, is_oom) {
         return Ok(fail(context, spec, args, session.db, &error, out));
     }
     let script = exclusion::Script {
@@ -337,7 +347,7 @@ pub(crate) fn execute_queued<'g>(
     let prepared = prepare(context, command, args).and_then(|prepared| {
         // Room was made, or not, when EXEC came: here slots are locked.
         let is_oom = !context.status.is_replica && evict::is_over(context);
-        check(context, session, &prepared, is_oom).map(|()| (prepared, is_oom))
+        check(context, session, &prepared, args, is_oom).map(|()| (prepared, is_oom))
     });
     let prepared = prepared.map_err(|error| fail(context, spec, args, keys.db, &error, out));
     if let Ok((prepared, is_oom)) = prepared {

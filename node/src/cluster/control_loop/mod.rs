@@ -21,13 +21,14 @@ use super::vitals::Watch;
 use super::{history, passwords};
 use crate::config::{Durability, NodeSettings};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::shared::{Shared, throttle};
 use crate::worker::shard_channels;
 use crate::{notify, sentinel};
 use gossip::topology::{Address, Topology};
 use gossip::{Config, Core, DataClass, Effect, Event, Outcome, Peer, Position, Refusal};
 use proto::{ClusterView, Epoch, Mono, NodeId, Offset};
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -45,9 +46,6 @@ const NOTE: u8 = 3;
 const PERIOD: Duration = Duration::from_millis(50);
 /// The same while the position stays. It is the period of the node's other background work, so the thread wakes once for both.
 const PERIOD_AT_REST: Duration = Duration::from_millis(100);
-/// Time for a primary that has given its role away to have the commands answered that waited meanwhile. Clients of Sentinel that hear of
-/// its successor earlier send these again, and they run twice. Choice: they take some milliseconds.
-const LAST_ANSWERS: Duration = Duration::from_millis(100);
 
 struct Driver<E: Env> {
     shared: Arc<Shared<E>>,
@@ -65,8 +63,8 @@ struct Driver<E: Env> {
     slots_told: notify::Slots,
     /// Of what the clients of Sentinel have been told.
     sentinel_told: Option<Arc<ClusterView>>,
-    /// Since when a primary serves of whom they were not told yet.
-    serves_since: Option<Mono>,
+    /// For each former primary of which they were not told yet: ends when it has answered its clients.
+    drains: RefCell<BTreeMap<NodeId, tokio::task::JoinHandle<()>>>,
     pending: BTreeMap<u64, Answer>,
     slot_requests: SlotRequests,
     next_token: u64,
@@ -580,19 +578,19 @@ impl<E: Env> Driver<E> {
         if self.sentinel_told.as_ref().map(Arc::as_ptr) == view.as_ref().map(Arc::as_ptr) {
             return;
         }
-        let (now, since) = (self.shared.env.now().mono, Cell::new(self.serves_since));
+        let now = self.shared.env.now().mono;
         let is_told = sentinel::tell(&self.shared, |former, primary| {
             let node = |id: &str| NodeId::from_hex(id.as_bytes()).expect("the id of a member");
             let (former, primary) = (node(former), node(primary));
             let serves =
                 if primary == core.id() { core.is_lease_valid(now) } else { core.is_up_to_date(primary) };
-            if serves && since.get().is_none() {
-                since.set(Some(now));
-            }
-            let is_answered = since.get().is_some_and(|since| now.since(since) >= LAST_ANSWERS);
-            serves && (is_answered || !core.membership().is_online(former))
+            let drain = || spawn_local(sentinel::drain::until_drained(self.shared.clone(), former));
+            let is_drained = || self.drains.borrow_mut().entry(former).or_insert_with(drain).is_finished();
+            serves && (!core.membership().is_online(former) || is_drained())
         });
-        self.serves_since = since.get().filter(|_| !is_told);
+        if is_told {
+            self.drains.take();
+        }
         self.sentinel_told = view.filter(|_| is_told);
     }
 }

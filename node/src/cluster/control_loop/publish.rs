@@ -46,7 +46,10 @@ impl<E: Env> Driver<E> {
         self.shared.control.status().unready = unready;
         let mut releases = self.bus.releases.borrow_mut().of_members(&self.core);
         releases.insert(self.core.id(), self.shared.release.clone());
-        let view = Arc::new(view.with_releases(releases));
+        let members = view.nodes.iter().map(|node| node.id);
+        let unheard = members.filter(|id| self.core.known_since(*id).is_none()).collect();
+        let view = view.with_releases(releases).with_unheard(unheard);
+        let view = Arc::new(view.after(self.shared.view.load().as_deref()));
         self.messages.follow(&self.core, &view);
         if self.shared.view.load().as_ref().is_none_or(|before| before.myself != view.myself) {
             crate::route::ids::tag_with(&self.shared, view.myself);

@@ -131,7 +131,7 @@ impl<E: Env> Driver<E> {
             bus,
             writer,
             sentinel_told: None,
-            serves_since: None,
+            drains: Default::default(),
             next_token: 1,
             saved_epoch: Epoch(0),
             followed: None,

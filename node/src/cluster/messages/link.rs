@@ -5,7 +5,7 @@
 
 use super::frames::Hello;
 use super::send::{Peer, Sender};
-use super::state::BACKLOG_BYTES_MAX;
+use super::state::{BACKLOG_BYTES_MAX, DELIVERY_MAX};
 use crate::env::Env;
 use proto::Mono;
 use std::cell::{Cell, RefCell};
@@ -27,6 +27,8 @@ pub(super) struct Frame {
     /// Those that end in it. `None`: it has no part of any.
     pub messages: Option<u64>,
     pub made: Mono,
+    /// The bytes of all batches before its own.
+    pub position: u64,
 }
 
 #[derive(Default)]
@@ -77,6 +79,12 @@ impl Link {
     /// The bytes that publishers wait for.
     pub fn backlog(&self) -> usize {
         if self.is_down.get() { 0 } else { self.queue.borrow().bytes }
+    }
+
+    /// The position of the oldest frame, if its delivery is worth waiting for.
+    pub fn first_undelivered(&self, now: Mono) -> Option<u64> {
+        let answers = !self.is_down.get() && now.since(self.progress.get()) < DELIVERY_MAX;
+        self.queue.borrow().frames.front().filter(|_| answers).map(|frame| frame.position)
     }
 
     pub fn push<E: Env>(&self, sender: &Sender<E>, frame: Frame) {

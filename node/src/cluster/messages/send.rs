@@ -144,7 +144,12 @@ impl<E: Env> Sender<E> {
     }
 
     fn push(&self, links: &[Rc<Link>], body: &[u8], messages: Option<u64>) {
-        let frame = Frame { bytes: self.frame(body), messages, made: self.now() };
+        let frame = Frame {
+            bytes: self.frame(body),
+            messages,
+            made: self.now(),
+            position: self.outbox().sent_bytes(),
+        };
         self.bus.sent.update(|sent| sent + links.len() as u64);
         links.iter().for_each(|link| link.push(self, frame.clone()));
     }
@@ -153,6 +158,9 @@ impl<E: Env> Sender<E> {
     pub(super) fn note_links(&self, sent_bytes: usize) {
         let slowest = self.links.borrow().values().map(|(link, _)| link.backlog()).max();
         self.outbox().note_links(sent_bytes, slowest.unwrap_or(0));
+        let now = self.now();
+        let first = self.links.borrow().values().filter_map(|(link, _)| link.first_undelivered(now)).min();
+        self.outbox().note_delivered(first);
     }
 
     pub(super) fn frame(&self, body: &[u8]) -> Rc<Vec<u8>> {

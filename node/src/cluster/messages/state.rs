@@ -3,7 +3,8 @@
 use crate::client::pubsub::Space;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::sync::Notify;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
 
 /// Bytes that the slowest node may be behind before publishers wait. Choice: a fraction of a second on a slow network.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
@@ -11,6 +12,8 @@ pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
 pub(super) const FRAME_BYTES: usize = 64 << 10;
 /// In the place of messages: the sender has published nothing else. A node that does not know it passes over it, as over a damaged message.
 pub(super) const QUIET: &[u8] = &[255];
+/// Nobody waits for the delivery to a node that has acknowledged nothing for so long. Choice: as for the count of its subscribers.
+pub(super) const DELIVERY_MAX: Duration = Duration::from_millis(500);
 
 /// See the module's head.
 #[derive(Default)]
@@ -18,6 +21,8 @@ pub(crate) struct Outbox {
     waiting: Mutex<Waiting>,
     /// Rings when the first message comes.
     pub(super) bell: Notify,
+    /// Of all bytes ever added, the first so many have reached the nodes that answer.
+    delivered: watch::Sender<u64>,
     /// Messages that a node has not acknowledged and will not get again, once for each such node.
     pub dropped: AtomicU64,
     /// Subscribers of this node that were disconnected because they may have missed a message.
@@ -31,6 +36,8 @@ struct Waiting {
     is_publishing: bool,
     /// Of the messages that are on no link yet.
     unsent_bytes: usize,
+    /// Of all that have gone to the links.
+    sent_bytes: u64,
     /// Of those that the slowest node which answers has not acknowledged.
     unacknowledged_bytes: usize,
     /// Each lets a publisher go on.
@@ -118,6 +125,27 @@ impl Outbox {
         go_on();
     }
 
+    /// Ends when the nodes that answer have handed all messages so far to their subscribers. `None`: they have.
+    pub fn delivery(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let waiting = self.lock();
+        let (end, mut delivered) =
+            (waiting.sent_bytes + waiting.unsent_bytes as u64, self.delivered.subscribe());
+        let is_behind = *delivered.borrow() < end;
+        is_behind.then_some(async move {
+            _ = tokio::time::timeout(DELIVERY_MAX, delivered.wait_for(|bytes| *bytes >= end)).await;
+        })
+    }
+
+    pub(super) fn sent_bytes(&self) -> u64 {
+        self.lock().sent_bytes
+    }
+
+    /// `first_undelivered`: [`Outbox::sent_bytes`] when the oldest frame was made that a node has yet to acknowledge.
+    pub(super) fn note_delivered(&self, first_undelivered: Option<u64>) {
+        let bytes = first_undelivered.unwrap_or_else(|| self.sent_bytes());
+        self.delivered.send_if_modified(|delivered| std::mem::replace(delivered, bytes) < bytes);
+    }
+
     /// All nodes that answer have acknowledged all messages.
     pub fn is_empty(&self) -> bool {
         self.lock().backlog() == 0
@@ -132,6 +160,7 @@ impl Outbox {
     pub(super) fn note_links(&self, sent_bytes: usize, unacknowledged_bytes: usize) {
         let mut waiting = self.lock();
         waiting.unsent_bytes -= sent_bytes;
+        waiting.sent_bytes += sent_bytes as u64;
         waiting.unacknowledged_bytes = unacknowledged_bytes;
         if !Outbox::is_full(waiting.backlog()) {
             let publishers = std::mem::take(&mut waiting.publishers);

@@ -15,11 +15,12 @@ const DECISION: Duration = Duration::from_secs(2);
 /// The reply to BEGIN of a target that knows CHECK and BEHIND. Older ones answer OK.
 pub(super) const BEGUN: &str = "OK CHECK";
 
-/// CLUSTER SYNCSLOTS BEGIN, ROOM, BEHIND, CHECK, STAMP or RESTORE.
+/// CLUSTER SYNCSLOTS BEGIN, ROOM, SIZE, BEHIND, CHECK, STAMP or RESTORE.
 pub fn sync_slots<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     match cx.args.len() {
         7 if cx.is_word(2, "BEGIN") => begin(cx),
         5 if cx.is_word(2, "ROOM") && cx.session.importing.is_some() => room(cx),
+        4 if cx.is_word(2, "SIZE") && !cx.is_nested() => size(cx),
         6 if cx.is_word(2, "CHECK") && cx.session.importing.is_some() => check(cx),
         3 if cx.is_word(2, "BEHIND") && cx.session.importing.is_some() => behind(cx),
         4 if cx.is_word(2, "STAMP") => {
@@ -48,6 +49,17 @@ fn restore<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     }
     (cx.session.importing, cx.session.face) = (Some(std::sync::Arc::new(true.into())), Face::Cluster);
     cx.ok()
+}
+
+/// CLUSTER SYNCSLOTS SIZE slot: the memory that its keys take here.
+fn size<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    let slot = u16::try_from(number(cx, 3)?).ok().and_then(proto::Slot::new).ok_or(Error::Syntax)?;
+    let (shared, reply) = (cx.shared().clone(), cx.pending_reply());
+    crate::env::task::spawn_local(async move {
+        let bytes = super::room::measure(&shared, &[proto::SlotRange { first: slot, last: slot }]).await;
+        reply.answer(|out| out.int(bytes as i64));
+    });
+    Ok(HostOutcome::Later)
 }
 
 /// CLUSTER SYNCSLOTS ROOM id bytes: 1 if so much memory is kept for the slots, and 0 if this node takes any amount.

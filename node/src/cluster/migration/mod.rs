@@ -10,7 +10,7 @@ mod export;
 mod foreign;
 pub(crate) mod import;
 mod link;
-mod room;
+pub(crate) mod room;
 pub mod state;
 mod writes;
 

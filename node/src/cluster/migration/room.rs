@@ -3,9 +3,10 @@
 
 use crate::env::Env;
 use crate::memory::usage;
+use crate::route::link::call_up;
 use crate::shared::Shared;
 use engine::Error;
-use proto::SlotRange;
+use proto::{NodeId, Slot, SlotRange};
 
 /// Keys that are measured in one hold of a slot's lock.
 const KEYS_PER_STEP: usize = 1000;
@@ -38,26 +39,46 @@ pub(super) async fn measure<E: Env>(shared: &Shared<E>, slots: &[SlotRange]) -> 
 
 /// At the target: keeps room for migration `id` until it ends. False: there is no limit to keep.
 pub(super) fn reserve<E: Env>(shared: &Shared<E>, id: u64, bytes: u64) -> Result<bool, Error> {
-    let maxmemory = shared.settings().engine.maxmemory;
-    if maxmemory == 0
-        || shared.cold.makes_room(shared.env.now().mono)
-        || usage::may_evict(shared) && !crate::route::gather::has_started(id)
-    {
-        return Ok(false);
-    }
-    let used = shared.engine.keyspace.used_bytes() + usage::counted(shared);
+    let Some(free) = free_bytes(shared, !crate::route::gather::has_started(id)) else { return Ok(false) };
     let mut arriving = shared.migrations.arriving();
     arriving.reserved.remove(&id);
     // Keys that other migrations have brought already count twice.
-    let free = maxmemory.saturating_sub(used + arriving.reserved.values().sum::<u64>());
-    if bytes > free {
-        return Err(Error::Text(
-            format!(
-                "OOM The slots need {bytes} bytes, and {free} are free. Raise maxmemory, or move fewer slots"
-            )
-            .into(),
-        ));
-    }
+    check(bytes, free.saturating_sub(arriving.reserved.values().sum()))?;
     arriving.reserved.insert(id, bytes);
     Ok(true)
+}
+
+/// At the target of a slot that is to move key by key. A source that does not say how large it is may be of an older release.
+pub(crate) async fn check_import<E: Env>(
+    shared: &Shared<E>,
+    slot: Slot,
+    source: NodeId,
+) -> Result<(), Error> {
+    let Some(free) = free_bytes(shared, true) else { return Ok(()) };
+    let Some(mut connection) = call_up(shared, source).await else { return Ok(()) };
+    let size = connection.call(&[b"CLUSTER", b"SYNCSLOTS", b"SIZE", slot.to_string().as_bytes()]).await;
+    let bytes = size.ok().and_then(|size| size.as_int()).unwrap_or(0);
+    check(bytes as u64, free.saturating_sub(shared.migrations.arriving().reserved.values().sum()))
+}
+
+/// `None`: this node takes any amount.
+pub(crate) fn free_bytes<E: Env>(shared: &Shared<E>, is_for_operator: bool) -> Option<u64> {
+    let maxmemory = shared.settings().engine.maxmemory;
+    if maxmemory == 0
+        || shared.cold.makes_room(shared.env.now().mono)
+        || is_for_operator && usage::may_evict(shared)
+    {
+        return None;
+    }
+    Some(maxmemory.saturating_sub(shared.engine.keyspace.used_bytes() + usage::counted(shared)))
+}
+
+fn check(bytes: u64, free: u64) -> Result<(), Error> {
+    if bytes <= free {
+        return Ok(());
+    }
+    let text = format!(
+        "OOM The slots need {bytes} bytes, and {free} are free. Raise maxmemory, or move fewer slots"
+    );
+    Err(Error::Text(text.into()))
 }

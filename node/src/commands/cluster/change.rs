@@ -2,7 +2,9 @@
 
 use super::show::ranges;
 use super::{Outcome, node_arg, slot_arg, view};
+use crate::client::inbox::PendingReply;
 use crate::cluster::migration::by_keys;
+use crate::cluster::migration::room;
 use crate::cluster::refused;
 use crate::env::Env;
 use crate::env::task::spawn_local;
@@ -293,27 +295,37 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let is_arriving = matches!(request, Request::Importing { .. })
         || matches!(request, Request::SlotTo { node, .. } if node == me);
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
-    let answer: Box<dyn FnOnce(_) + Send> = Box::new(move |result: Result<Decided, Refusal>| {
-        spawn_local(async move {
-            if is_leaving && result.is_ok() {
-                by_keys::await_earlier_commands(&shared, slot).await;
-            }
-            pending_reply.answer(|out| match result {
-                Err(Refusal::HoldsKeys) => out.error(&still_has_keys(slot).to_string()),
-                _ => write_result(&shared, &result, out),
+    let answer_to = move |pending_reply: PendingReply<E::Socket>| -> Box<dyn FnOnce(_) + Send> {
+        Box::new(move |result: Result<Decided, Refusal>| {
+            spawn_local(async move {
+                if is_leaving && result.is_ok() {
+                    by_keys::await_earlier_commands(&shared, slot).await;
+                }
+                pending_reply.answer(|out| match result {
+                    Err(Refusal::HoldsKeys) => out.error(&still_has_keys(slot).to_string()),
+                    _ => write_result(&shared, &result, out),
+                });
             });
-        });
-    });
+        })
+    };
     let shared = cx.shared().clone();
-    if is_arriving && by_keys::has_former_keys(&shared, slot) {
+    let needs_room =
+        matches!(request, Request::Importing { .. }) && room::free_bytes(&shared, true).is_some();
+    let has_former_keys = is_arriving && by_keys::has_former_keys(&shared, slot);
+    if needs_room || has_former_keys {
         spawn_local(async move {
-            match by_keys::await_no_former_keys(&shared, slot).await {
-                true => shared.control.ask(Command::Decide(request), answer),
-                false => answer(Err(Refusal::NoQuorum)),
+            if has_former_keys && !by_keys::await_no_former_keys(&shared, slot).await {
+                return answer_to(pending_reply)(Err(Refusal::NoQuorum));
             }
+            if let Request::Importing { source, .. } = request
+                && let Err(error) = room::check_import(&shared, slot, source).await
+            {
+                return pending_reply.answer(|out| out.error(&error.to_string()));
+            }
+            shared.control.ask(Command::Decide(request), answer_to(pending_reply));
         });
     } else {
-        shared.control.ask(Command::Decide(request), answer);
+        shared.control.ask(Command::Decide(request), answer_to(pending_reply));
     }
     Ok(HostOutcome::Later)
 }

@@ -391,6 +391,14 @@ pub static COMMANDS: &[Command] = &[Command {
             ..SHOW
         },
         Command {
+            name: "drained",
+            summary: "An internal command by which another node asks whether a former primary has answered its clients.",
+            since: "8.0.0",
+            arity: 2,
+            flags: INTERNAL,
+            ..SHOW
+        },
+        Command {
             name: "saveconfig",
             summary: "Saves the topology: every version is saved when it is decided.",
             ..CHANGE
@@ -547,6 +555,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("cluster|replicate", change::replicate::<E>),
         ("cluster|reset", change::reset::<E>),
         ("cluster|route", route::run::<E>),
+        ("cluster|drained", route::drained::<E>),
         ("cluster|subscribers", route::subscribers::<E>),
         ("cluster|saveconfig", |cx| {
             view(cx)?;

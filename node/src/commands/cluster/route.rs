@@ -2,6 +2,7 @@
 
 use super::{Outcome, view};
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::worker::host::HostCx;
 use engine::execute::session::Face;
 use engine::{Error, HostOutcome};
@@ -41,7 +42,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.ok()
 }
 
-/// `CLUSTER SUBSCRIBERS COUNT channel | PATTERNS | JOIN | READS router`
+/// `CLUSTER SUBSCRIBERS COUNT channel | PATTERNS | JOIN | READS router | SENT`
 pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     match cx.args[2..] {
@@ -58,6 +59,18 @@ pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             cx.host.client.is_listener.store(true, Ordering::Relaxed);
             cx.out.ok();
         }
+        [b"SENT"] => {
+            cx.host.client.as_router.get_or_init(|| cx.shared().state.hearing.routers.clone());
+            if let Some(delivered) = cx.shared().control.outbox.delivery().filter(|_| !cx.is_nested()) {
+                let reply = cx.pending_reply();
+                spawn_local(async move {
+                    delivered.await;
+                    reply.answer(|out| out.ok());
+                });
+                return Ok(HostOutcome::Later);
+            }
+            cx.out.ok();
+        }
         [b"READS", router] => {
             let router = proto::NodeId::from_hex(router).ok_or(Error::Syntax)?;
             cx.shared().tracking.add_listener(router, cx.session.id);
@@ -65,5 +78,13 @@ pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
         _ => return Err(Error::Syntax),
     }
+    Ok(HostOutcome::Done)
+}
+
+/// `CLUSTER DRAINED`: 1 if this node has no slots, and has answered and disconnected the clients that took it for the primary.
+pub(super) fn drained<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let is_drained = !view(cx)?.me().serves_slots()
+        && !cx.shared().clients.all().iter().any(|client| client.is_leaving.load(Ordering::Relaxed));
+    cx.out.int(is_drained.into());
     Ok(HostOutcome::Done)
 }

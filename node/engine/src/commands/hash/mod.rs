@@ -534,7 +534,7 @@ pub const HSCAN: Command = Command {
 };
 fn hscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<Hash>(cx, "NOVALUES")? else { return Ok(()) };
-    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx.keys));
+    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx));
     let at_ms = cx.keys.fields_at();
     let hash = held::<Hash>(cx.keys, cx.args[1])?.map(|hash| hash.live(at_ms));
     let next = hash.map_or(0, |hash| {

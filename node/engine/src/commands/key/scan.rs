@@ -13,6 +13,7 @@ use crate::text::glob;
 use proto::resp::Reply;
 use proto::{ClusterView, Slot};
 use storage::Among;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use crate::keys::scan_cursor::slot_of_cursor;
 
@@ -134,11 +135,12 @@ pub fn begin_of_collection<'a, C: Collection + 'static>(
             at += 2;
         }
     }
-    Ok(Some((Layout::of(cx.keys).place(cursor), filter)))
+    Ok(Some((Layout::of(cx).place(cx, cursor), filter)))
 }
 
 /// Each process has its own order of elements. A client of the router cannot know that another node answers its next call, so its
-/// cursors say which order they are for. A scan begins again in another one.
+/// cursors have a tag, and a scan begins again in another order. The owner of the key uses the version of the cluster, by which a later
+/// owner knows that the cursor is not its own. Replicas and copies use a hash of their seed.
 #[derive(Clone, Copy)]
 pub(crate) struct Layout {
     tag: u64,
@@ -147,19 +149,30 @@ pub(crate) struct Layout {
 
 impl Layout {
     /// Choice: a cursor usually keeps within the 14 digits that Lua writes.
-    const TAG_BITS: u32 = 12;
+    const TAG_BITS: u32 = 16;
 
-    pub fn of(keys: &Keys) -> Layout {
-        if !keys.is_for_all_nodes {
+    pub fn of(cx: &Cx) -> Layout {
+        const VERSIONS: u64 = ClusterView::VERSIONS_KEPT;
+        if !cx.keys.is_for_all_nodes {
             return Layout { tag: 0, tag_bits: 0 };
         }
-        // The seed itself is secret.
-        let hash = xxhash_rust::xxh3::xxh3_64_with_seed(b"layout", keys.settings.thresholds.hash_seed);
-        Layout { tag: hash >> (u64::BITS - Layout::TAG_BITS), tag_bits: Layout::TAG_BITS }
+        let tag = match cx.keys.cluster.filter(|view| view.is_own(Slot::of_key(cx.args[1]))) {
+            Some(view) => view.epoch.0 % VERSIONS,
+            None => {
+                // The seed itself is secret.
+                let hash = xxh3_64_with_seed(b"layout", cx.keys.settings.thresholds.hash_seed);
+                VERSIONS + hash % ((1 << Layout::TAG_BITS) - VERSIONS)
+            }
+        };
+        Layout { tag, tag_bits: Layout::TAG_BITS }
     }
 
-    fn place(self, cursor: u64) -> u64 {
-        if cursor & ((1 << self.tag_bits) - 1) == self.tag { reversed(cursor >> self.tag_bits) } else { 0 }
+    fn place(self, cx: &Cx, cursor: u64) -> u64 {
+        let tag = cursor & ((1 << self.tag_bits) - 1);
+        let is_own = tag == self.tag
+            || tag.max(self.tag) < ClusterView::VERSIONS_KEPT
+                && cx.keys.cluster.is_some_and(|view| !view.has_got_after(Slot::of_key(cx.args[1]), tag));
+        if is_own { reversed(cursor >> self.tag_bits) } else { 0 }
     }
 
     /// As [`page`], for HSCAN, SSCAN and ZSCAN. `next`: as the collection has given it.
@@ -206,7 +219,7 @@ fn scan(cx: &mut Cx) -> Result<(), Error> {
 }
 
 /// As [`scan_from`] for a client that sees one server: to the last of the slots that this node has in a row. The next cursor leads to
-/// the owner of those behind them. A place within a slot has eight bits that say whose it is: another node begins the slot again.
+/// the owner of those behind them. A place within a slot comes with the version of the cluster: a later owner begins the slot again.
 fn scan_all_nodes(
     keys: &mut Keys,
     view: &ClusterView,
@@ -214,11 +227,10 @@ fn scan_all_nodes(
     count: usize,
     each: &mut dyn FnMut(&[u8], &str),
 ) -> Result<u64, Error> {
-    const WHOSE_BITS: u32 = 8;
-    let whose = keys.engine.keyspace.hash(b"layout") & ((1 << WHOSE_BITS) - 1);
+    const VERSIONS: u64 = ClusterView::VERSIONS_KEPT;
     let slot = Slot::new(cursor as u16 & (Slot::COUNT as u16 - 1)).expect("below the count");
-    let (maker, place) = (cursor >> SLOT_BITS & ((1 << WHOSE_BITS) - 1), cursor >> (SLOT_BITS + WHOSE_BITS));
-    let place = if maker == whose { reversed(place) } else { 0 };
+    let (version, place) = ((cursor >> SLOT_BITS) % VERSIONS, (cursor >> SLOT_BITS) / VERSIONS);
+    let place = if view.has_got_after(slot, version) { 0 } else { reversed(place) };
     // A slot that moves key by key begins a page of its own, which waits until it has moved.
     let moving = view
         .hints
@@ -229,8 +241,7 @@ fn scan_all_nodes(
     Ok(match (Scan { slot, place, last, count }).run(keys, each)? {
         Some((slot, 0)) => slot.number().into(),
         Some((slot, place)) => {
-            let place = reversed(place);
-            (place << WHOSE_BITS | whose) << SLOT_BITS | u64::from(slot.number())
+            (reversed(place) * VERSIONS + view.epoch.0 % VERSIONS) << SLOT_BITS | u64::from(slot.number())
         }
         None => (u64::from(last.number()) + 1) % Slot::COUNT as u64,
     })

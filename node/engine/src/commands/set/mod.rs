@@ -292,7 +292,7 @@ pub const SSCAN: Command = Command {
 };
 fn sscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<Set>(cx, "")? else { return Ok(()) };
-    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx.keys));
+    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx));
     let next = held::<Set>(cx.keys, cx.args[1])?.map_or(0, |set| {
         set.scan(cursor, filter.count, &mut |member| {
             if filter.is_match_within(&member, &budget) {

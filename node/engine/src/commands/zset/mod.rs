@@ -441,7 +441,7 @@ pub const ZSCAN: Command = Command {
 };
 fn zscan(cx: &mut Cx) -> Result<(), Error> {
     let Some((cursor, filter)) = scan::begin_of_collection::<ZSet>(cx, "NOSCORES")? else { return Ok(()) };
-    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx.keys));
+    let (mut found, budget, layout) = (Vec::new(), cx.keys.budget(), scan::Layout::of(cx));
     let mut is_packed = false;
     let next = held::<ZSet>(cx.keys, cx.args[1])?.map_or(0, |set| {
         is_packed = set.encoding() == "listpack";

@@ -1,0 +1,65 @@
+//! Messages and invalidations from other nodes come before the reply to a command that is sent after their cause was answered.
+
+use crate::router_order::routers;
+use tests::{Client, Cluster};
+
+/// What comes before the reply to PING.
+fn pushes(client: &mut Client) -> Vec<String> {
+    client.send(&["PING"]).unwrap();
+    std::iter::repeat_with(|| client.receive_text()).take_while(|text| text != "PONG").collect()
+}
+
+fn listener(mut client: Client, line: &str) -> Client {
+    client.ok("HELLO 3");
+    client.ok(line);
+    pushes(&mut client);
+    client
+}
+
+#[test]
+fn a_cache_hears_of_a_write_before_its_next_reply() {
+    let routers = routers();
+    let (mut cache, mut writer) =
+        (listener(routers.client(0), "CLIENT TRACKING ON BCAST"), routers.client(2));
+    for _ in 0..100 {
+        writer.ok("INCR a");
+        let heard = pushes(&mut cache);
+        assert!(heard.iter().any(|push| push.starts_with("invalidate")), "{heard:?}");
+    }
+}
+
+#[test]
+fn a_cache_is_flushed_instead_of_waiting_for_a_silent_primary() {
+    let routers = routers();
+    let mut cache = listener(routers.client(0), "CLIENT TRACKING ON");
+    routers.nodes[2].server.freeze();
+    assert!(pushes(&mut cache).contains(&"invalidate (nil)".into()));
+}
+
+#[test]
+fn publishers_at_several_nodes_are_heard_in_their_order() {
+    let routers = routers();
+    let mut subscriber = listener(routers.client(0), "SUBSCRIBE news");
+    let mut publishers = [1, 0, 2].map(|node| routers.client(node));
+    for _ in 0..30 {
+        for (number, publisher) in publishers.iter_mut().enumerate() {
+            publisher.ok(&format!("PUBLISH news {number}"));
+        }
+        publishers[2].ok("EVAL redis.call('PUBLISH','news',3) 1 a");
+        assert_eq!(pushes(&mut subscriber), [0, 1, 2, 3].map(|number| format!("message news {number}")));
+    }
+}
+
+#[test]
+fn publish_at_the_plain_port_counts_the_subscribers_of_replicas() {
+    let nodes =
+        Cluster::new().replicas(2).args(&["--port-face", "plain", "--cluster-node-timeout", "60000"]).start();
+    let mut publisher = nodes[0].client();
+    let _own = listener(nodes[0].client(), "SUBSCRIBE news");
+    assert_eq!(publisher.run("PUBLISH news 1"), "1");
+    assert!(!publisher.text("CLIENT LIST").contains("cmd=publish"), "it has not gone through the router");
+    let _other = listener(nodes[1].client(), "PSUBSCRIBE n*");
+    for node in &nodes {
+        assert_eq!(node.client().run("PUBLISH news 2"), "2");
+    }
+}
