@@ -96,6 +96,8 @@ pub struct WorkerInbox<S> {
     wants_cron: AtomicBool,
     /// Some of its worker's clients wait for a slot.
     pub(crate) has_parked: AtomicBool,
+    /// Its worker holds replies.
+    pub(crate) awaits_release: AtomicBool,
 }
 
 impl<S> Default for WorkerInbox<S> {
@@ -106,6 +108,7 @@ impl<S> Default for WorkerInbox<S> {
             is_cron_due: AtomicBool::new(false),
             wants_cron: AtomicBool::new(true),
             has_parked: AtomicBool::new(false),
+            awaits_release: AtomicBool::new(false),
         }
     }
 }

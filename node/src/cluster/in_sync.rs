@@ -7,6 +7,8 @@
 use super::state::Answer;
 use crate::config::Durability;
 use crate::env::Env;
+use crate::replica::ReplicaView;
+use crate::replica::state::SteadySet;
 use crate::shared::Shared;
 use crate::shared::held_replies::reply_condition;
 use gossip::topology::Shard;
@@ -115,6 +117,7 @@ impl<E: Env> InSync<E> {
 
     /// A term of ours has begun or goes on; this node does not serve yet if it has begun. `former`: who served before, and has failed.
     pub fn lead(&mut self, core: &Core, former: Option<NodeId>, now: Now) {
+        self.take_set_back();
         self.class = class_of(self.shared.settings().durability);
         let Some(shard) = own_shard(core).filter(|s| core.tenure() == Some((s.id, s.epoch))) else {
             return self.end();
@@ -150,6 +153,7 @@ impl<E: Env> InSync<E> {
 
     /// No term of ours goes on, and this node serves no more: what was not acknowledged never will be.
     pub fn end(&mut self) {
+        self.take_set_back();
         if self.primary.take().is_some() {
             self.copies = 0;
             self.show_silent_copies(0);
@@ -161,6 +165,7 @@ impl<E: Env> InSync<E> {
     /// One look at everything. `epoch`: of the stream that our copy comes from.
     pub fn round(&mut self, core: &Core, epoch: Epoch, now: Now) -> Wants {
         let mut wants = Wants::default();
+        self.take_set_back();
         self.round_of_follower(core, &mut wants);
         self.follow_durability(core, now, &mut wants);
         if let Some(class) = self.class {
@@ -250,7 +255,6 @@ impl<E: Env> InSync<E> {
         } else {
             self.shared.settings().min_in_sync
         });
-        let mut out = Vec::new();
         let seen = (core.topology().order(), ending(core, shard));
         if self.seen != seen {
             self.seen = seen;
@@ -259,7 +263,7 @@ impl<E: Env> InSync<E> {
                 if state.rev != primary.shard().rev {
                     tracing::info!("In-sync set at version {}: {} copies", shard.rev, shard.in_sync.len());
                 }
-                primary.step(now, Event::Topology(state), &mut out);
+                primary.note(now, Event::Topology(state));
             }
         }
         let replicas: Vec<_> = self.shared.replication.replicas();
@@ -270,12 +274,12 @@ impl<E: Env> InSync<E> {
             self.shut();
         }
         // After the acknowledgements were looked at: no replica acknowledges what is not there.
-        primary.step(now, Event::Appended(self.shared.feed.end()), &mut out);
+        primary.note(now, Event::Appended(self.shared.feed.end()));
         let synced = Offset(self.shared.state.log_synced.load(Ordering::Acquire));
-        primary.step(now, Event::Synced(synced), &mut out);
+        primary.note(now, Event::Synced(synced));
         for (node, (tenure, generation)) in self.shared.replication.take_diverged() {
             if tenure == shard.epoch && shard.members.contains(&node) {
-                primary.step(now, Event::Diverged { node, generation: Generation(generation) }, &mut out);
+                primary.note(now, Event::Diverged { node, generation: Generation(generation) });
             }
         }
         self.fed.retain(|client, _| replicas.iter().any(|r| r.client == *client));
@@ -293,9 +297,10 @@ impl<E: Env> InSync<E> {
                     matched: r.acked,
                     synced: r.synced,
                 };
-                primary.step(now, ack, &mut out);
+                primary.note(now, ack);
             }
         }
+        let mut out = Vec::new();
         primary.step(now, Event::Tick, &mut out);
         for effect in out {
             if let Effect::Ask(ask) = effect {
@@ -303,7 +308,31 @@ impl<E: Env> InSync<E> {
             }
         }
         self.publish(core, shard, &primary, is_heard, now);
+        let set = self.steady_set(&primary, &replicas, now);
+        self.shared.replication.state().steady_set = set;
         self.primary = Some(primary);
+    }
+
+    /// D28. `None`: each acknowledgement needs a round.
+    fn steady_set(&self, primary: &Primary, replicas: &[ReplicaView], now: Now) -> Option<SteadySet> {
+        let link_to = |(node, generation): (NodeId, Generation)| {
+            Some(replicas.iter().rfind(|replica| replica.node == Some((node, generation.0)))?.client)
+        };
+        let links: Vec<u64> = primary.steady_set()?.map(link_to).collect::<Option<_>>()?;
+        (!links.is_empty() && !self.is_open && self.silent_copies == 0).then(|| SteadySet {
+            links,
+            needs_disks: self.class == Some(Class::InSyncFsync),
+            round_due: now.mono + self.lag / 8,
+            acknowledged: primary.acknowledged(),
+        })
+    }
+
+    fn take_set_back(&mut self) {
+        if let Some((set, primary)) =
+            self.shared.replication.state().steady_set.take().zip(self.primary.as_mut())
+        {
+            primary.note_acknowledged(set.acknowledged);
+        }
     }
 
     /// Lets leave what the set holds.

@@ -355,7 +355,7 @@ impl<E: Env> Log<E> {
         self.shared.replication.log_synced.notify_one();
         self.shared.hold_for_log(self.failed_at.is_none());
         if self.policy() == Fsync::Always {
-            self.shared.replication.acknowledged.notify_one();
+            crate::replica::confirm::confirm(&self.shared, None);
         }
         crate::replica::log_was_synced(&self.shared);
     }

@@ -6,6 +6,7 @@
 //! Invariant: when the history gets another name or begins again, all replicas of this node are made to ask again.
 
 pub mod arrivals;
+pub(crate) mod confirm;
 mod describe;
 mod failed_writes;
 pub mod failover;

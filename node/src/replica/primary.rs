@@ -274,7 +274,7 @@ impl<E: Env> Link<'_, E> {
         let finished =
             self.shared.replication.state().acks.acknowledge(self.connection.id, offset, self.now());
         wait::answer(self.shared, finished);
-        self.shared.replication.acknowledged.notify_one();
+        super::confirm::confirm(self.shared, Some(self.connection.id));
         if self.shared.state.is_paused.load(Ordering::Relaxed) {
             self.shared.replication.round_due.notify_one();
         }

@@ -75,6 +75,7 @@ pub struct State {
     pub(crate) term_start: Offset,
     /// Members of the in-sync set that are silent, and stay in it (D26).
     pub(crate) silent_copies: usize,
+    pub(crate) steady_set: Option<SteadySet>,
     pub info: ReplInfo,
     pub acks: Acks,
     /// By client id: those that sent PSYNC or SYNC.
@@ -99,6 +100,17 @@ pub struct State {
     /// Since when there is no replica.
     pub(super) lonely_since: Option<Mono>,
     pub(super) last_ping: Option<Mono>,
+}
+
+/// D28: the in-sync set between two rounds of the control loop. The thread that reads an acknowledgement releases replies by it.
+pub(crate) struct SteadySet {
+    /// The client ids of the links to its replicas.
+    pub links: Vec<u64>,
+    /// Only what is on the disks counts (D17).
+    pub needs_disks: bool,
+    /// From then on an acknowledgement also wakes the control loop, which would take a replica for silent.
+    pub round_due: Mono,
+    pub acknowledged: Offset,
 }
 
 /// `REPLCONF shoal-level <level of the replica>` is answered with the level of the primary.
@@ -196,6 +208,7 @@ impl ReplicationState {
             snapshot_term: None,
             term_start: Offset(0),
             silent_copies: 0,
+            steady_set: None,
             info: ReplInfo::default(),
             acks: Acks::default(),
             diverged: BTreeMap::new(),

@@ -82,7 +82,11 @@ impl<E: Env> Shared<E> {
     fn release(&self, end: u64) {
         let has_moved = self.state.released.fetch_max(end, Ordering::SeqCst) < end;
         if has_moved && self.state.is_release_awaited.swap(false, Ordering::SeqCst) {
-            self.inboxes.iter().for_each(|m| m.post(WorkerMessage::Released));
+            for inbox in
+                self.inboxes.iter().filter(|inbox| inbox.awaits_release.swap(false, Ordering::SeqCst))
+            {
+                inbox.post(WorkerMessage::Released);
+            }
         }
     }
 

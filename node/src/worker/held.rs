@@ -105,6 +105,7 @@ impl<E: Env> Worker<E> {
     }
 
     fn await_release(&self, seen: Released) {
+        self.inbox.awaits_release.store(true, Ordering::SeqCst);
         self.shared.state.is_release_awaited.store(true, Ordering::SeqCst);
         if self.released() != seen {
             self.inbox.post(WorkerMessage::Released);

@@ -149,6 +149,26 @@ impl Primary {
         let others = self.shard.in_sync.iter().filter(|(node, _)| *node != self.me);
         1 + others.filter(|(node, generation)| !self.should_leave(now, *node, *generation)).count()
     }
+    /// D28: the copies beside this one that D1 waits for, while none is about to come or go. Until the next step, whatever all of them
+    /// hold may be acknowledged.
+    #[doc(hidden)]
+    pub fn steady_set(&self) -> Option<impl Iterator<Item = (NodeId, Generation)>> {
+        let is_ours = |(node, generation): &(NodeId, Generation)| {
+            *node == self.me
+                || self.replicas.get(node).is_some_and(|r| r.generation == *generation && !r.is_diverged)
+        };
+        let is_steady = self.shard.strict
+            && self.acknowledged >= self.header_end
+            && self.pending_add.is_empty()
+            && self.pending_drop.is_empty()
+            && self.shard.in_sync.iter().all(is_ours);
+        is_steady.then(|| self.shard.in_sync.iter().copied().filter(|(node, _)| *node != self.me))
+    }
+    /// D28: the caller has acknowledged so much by [`Primary::steady_set`]. It says so before the next step.
+    #[doc(hidden)]
+    pub fn note_acknowledged(&mut self, offset: Offset) {
+        self.acknowledged = self.acknowledged.max(offset);
+    }
     pub fn shard(&self) -> &ShardState {
         &self.shard
     }
@@ -158,6 +178,16 @@ impl Primary {
     }
 
     pub fn step(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        self.note(now, event);
+        self.set_goals(now);
+        self.ask(now, out);
+        self.acknowledge(out);
+    }
+
+    /// As [`Primary::step`], but nothing follows before the next step. A caller that has stood still notes all acknowledgements first,
+    /// or their replicas would count as silent.
+    #[doc(hidden)]
+    pub fn note(&mut self, now: Now, event: Event) {
         match event {
             Event::Tick => {}
             Event::Topology(shard) => self.on_topology(now, shard),
@@ -177,9 +207,6 @@ impl Primary {
                 replica.heard = now.mono;
             }
         }
-        self.set_goals(now);
-        self.ask(now, out);
-        self.acknowledge(out);
     }
 
     fn on_topology(&mut self, now: Now, shard: ShardState) {
@@ -457,6 +484,30 @@ mod tests {
         assert_eq!(s.ack(1, 2, 1, 19), []);
         assert!(s.0.is_dirty(Offset(11)) && !s.0.is_dirty(Offset(10)));
         assert_eq!(s.ack(2, 2, 1, 20), [acknowledged(20)]);
+    }
+
+    #[test]
+    fn d28_a_replica_is_added_only_with_what_the_steady_set_has_acknowledged() {
+        let mut s = Story::new(&[1, 2]);
+        assert!(s.0.steady_set().is_none());
+        s.ack(1, 2, 1, 20);
+        assert_eq!(Vec::from_iter(s.0.steady_set().unwrap()), [(node(2), G)]);
+        s.0.note_acknowledged(Offset(30));
+        s.step(2, Event::Appended(Offset(30)));
+        assert_eq!(s.ack(3, 3, 1, 20), []);
+        assert_eq!(s.ack(4, 3, 1, 30), [add_of(5, 3, 1)]);
+        assert!(s.0.steady_set().is_none());
+    }
+
+    #[test]
+    fn a_primary_that_has_stood_still_drops_no_replica_that_has_acknowledged_meanwhile() {
+        let mut s = Story::new(&[1, 2, 3]);
+        s.0.note(at(900), Event::Appended(Offset(30)));
+        for n in [2, 3] {
+            let (tenure, matched, synced) = (Epoch(5), Offset(30), Offset(0));
+            s.0.note(at(900), Event::Ack { node: node(n), generation: G, tenure, matched, synced });
+        }
+        assert_eq!(s.step(900, Event::Tick), [acknowledged(30)]);
     }
 
     #[test]
