@@ -69,7 +69,7 @@ def unexplained(routers: Routers, program: Program, allowed: list[Outcome], dice
             ports, runs = dice.sample(routers.ports, k=3), runs - 1
             if program.modes[1].has("REDIRECT"):
                 ports[1] = ports[0]
-            seen = run_at_once(Target(ports, routers.settle), judge, program, dice)
+            seen = run_at_once(Target(ports, routers.settle, bool(routers.setup.change)), judge, program, dice)
             if not any(explains(routers.setup, program, outcome, seen) for outcome in allowed):
                 return seen
     return None
@@ -108,7 +108,7 @@ def deadline(shoal: Outcome, number: int, push: Push) -> int:
 
 def invalidations_fit(setup: Setup, program: Program, shoal: Outcome, number: int, expected: list[Push]) -> bool:
     """Each comes behind the reply that it outdates. More may come."""
-    steps = program.steps[number]
+    steps = [PING if step.has("BLPOP") else step for step in program.steps[number]]
     if setup.change:
         # A key is invalidated when it gets another primary. Only a read caches it again.
         steps = [step if "GET" in str(step) or step.has("EXISTS") else PING for step in steps]
@@ -118,7 +118,7 @@ def invalidations_fit(setup: Setup, program: Program, shoal: Outcome, number: in
             continue
         first = positions(steps, shoal, number, Push(theirs.text, True, theirs.position)).start
         texts = theirs.text, theirs.text[0] + "all"
-        last = deadline(shoal, number, theirs)
+        last = len(steps) if setup.change else deadline(shoal, number, theirs)
         if not any(ours.text in texts and first <= ours.position <= last for ours in shoal.pushes[number]):
             return False
     return True
@@ -139,6 +139,9 @@ def messages_fit(setup: Setup, program: Program, shoal: Outcome, number: int, ex
     def by_source(pushes: list[Push]) -> list[tuple[int, Push]]:
         return sorted(enumerate(push for push in pushes if not push.is_invalidation), key=lambda pair: source(pair[1]))
 
+    def earliest(push: Push) -> int:
+        return push.position - (push.position > 0 and steps[push.position - 1].has("BLPOP"))
+
     def is_before(early: Push, late: Push) -> bool:
         return program.step(early.cause).commands[0][0] == "PUBLISH" and (early.cause, late.cause) in shoal.precedes
 
@@ -148,7 +151,7 @@ def messages_fit(setup: Setup, program: Program, shoal: Outcome, number: int, ex
     pairs = [(arrival, seen, due) for (arrival, seen), due in zip(ours, theirs, strict=True)]
     return all(
         seen.text == due.text
-        and due.position <= seen.position <= deadline(shoal, number, due)
+        and earliest(due) <= seen.position <= (len(steps) if setup.change else deadline(shoal, number, due))
         and not any(other < arrival and is_before(due, later) for other, _, later in pairs)
         for arrival, seen, due in pairs
     )

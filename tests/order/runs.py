@@ -24,6 +24,8 @@ class Target:
 
     ports: list[int]
     settle: Callable[[], None] = lambda: None
+    # Their first messages may be late.
+    has_new_primaries: bool = False
 
 
 @dataclass
@@ -173,4 +175,6 @@ def run_at_once(target: Target, judge: Client, program: Program, dice: random.Ra
                 receive(dice.randrange(len(links)), False)
         for number in range(len(links)):
             receive(number, True)
+        if target.has_new_primaries:
+            target.settle()
         return outcome_of(judge, links, precedes)

@@ -103,3 +103,11 @@ fn a_limited_user_pops_from_several_shards() {
     routers.client(1).ok("RPUSH a job");
     assert_eq!(worker.receive_text(), "a job");
 }
+
+#[test]
+fn a_pop_needs_no_shard_behind_the_key_that_it_takes_from() {
+    let routers = routers();
+    routers.client(0).ok("RPUSH c job");
+    routers.nodes[2].server.freeze();
+    assert_eq!(routers.client(0).run("BLPOP b c a 0"), "c job");
+}

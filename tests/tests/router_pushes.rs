@@ -1,6 +1,6 @@
 //! Messages and invalidations from other nodes come before the reply to a command that is sent after their cause was answered.
 
-use crate::router_order::routers;
+use crate::router_order::{routers, send};
 use tests::{Client, Cluster};
 
 /// What comes before the reply to PING.
@@ -34,6 +34,28 @@ fn a_cache_is_flushed_instead_of_waiting_for_a_silent_primary() {
     let mut cache = listener(routers.client(0), "CLIENT TRACKING ON");
     routers.nodes[2].server.freeze();
     assert!(pushes(&mut cache).contains(&"invalidate (nil)".into()));
+}
+
+#[test]
+fn a_blocked_client_gets_its_messages() {
+    let routers = routers();
+    let (mut subscriber, mut other) = (listener(routers.client(0), "SUBSCRIBE news"), routers.client(1));
+    send(&mut subscriber, "BLPOP a 0; PING;");
+    routers.count_blocked(2, "1");
+    other.ok("PUBLISH news 1");
+    assert_eq!(subscriber.receive_text(), "message news 1");
+    other.ok("RPUSH a job");
+    assert_eq!([subscriber.receive_text(), subscriber.receive_text()], ["a job", "PONG"]);
+}
+
+#[test]
+fn a_subscriber_hears_its_own_script_before_its_next_reply() {
+    let routers = routers();
+    let mut subscriber = listener(routers.client(0), "SUBSCRIBE news");
+    for _ in 0..40 {
+        send(&mut subscriber, "EVAL redis.call([[PUBLISH]],[[news]],1) 1 a; PING;");
+        assert_eq!([(); 3].map(|()| subscriber.receive_text()), ["(nil)", "message news 1", "PONG"]);
+    }
 }
 
 #[test]

@@ -65,6 +65,8 @@ pub struct Routed<E: Env> {
     pub(super) retry_succeeded: Cell<Mono>,
     pub(crate) pipeline: Pipeline,
     pub(crate) caught_up: CaughtUp,
+    /// It is blocked, and no place is kept for its reply, so that its messages need not wait.
+    pub(super) lacks_place: Cell<bool>,
     /// Where it is blocked beside other clients, with the ids of these waits.
     pub(super) shared_waits: RefCell<Vec<(Rc<Link<E>>, i64)>>,
     /// Since nothing was missing, an owner has told it to try again. Each refusal ends a link, so it tries over links of its own.
@@ -363,6 +365,7 @@ impl<E: Env> Default for Routed<E> {
             retry_succeeded: Cell::default(),
             pipeline: Pipeline::default(),
             caught_up: CaughtUp::default(),
+            lacks_place: Cell::new(false),
             shared_waits: RefCell::default(),
             is_held_up: Cell::new(false),
             is_publishing: Cell::new(false),
@@ -558,6 +561,10 @@ impl<E: Env> Worker<E> {
         let routed = connection.routed();
         if routed.last_wait.get() == LastWait::UnderWay {
             routed.note_reply_to_wait(&reply);
+        }
+        if routed.lacks_place.take() {
+            connection.await_answer(answer.number, self.released());
+            self.invalidate_blocked_read(&connection);
         }
         if matches!(answer.kind, Kind::Wait(_)) {
             connection.client.waits_away.store(false, Ordering::Relaxed);

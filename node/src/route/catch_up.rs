@@ -25,6 +25,8 @@ pub(crate) struct CaughtUp {
     bytes: Cell<u64>,
     /// In any case the next so many.
     commands: Cell<usize>,
+    /// It is a subscriber, and may have caused a message at another node since.
+    pub(super) has_written: Cell<bool>,
 }
 
 impl CaughtUp {
@@ -95,7 +97,11 @@ impl<E: Env> Worker<E> {
         }
         let (hearing, bytes) = (&self.shared.state.hearing, connection.client.bytes_in());
         let is_first_subscriber = subscribes && hearing.want_messages(self.shared.env.now().mono);
-        if !is_first_subscriber && (caught_up.commands.get() > 0 || caught_up.bytes.get() == bytes) {
+        let has_written = !connection.routed().is_awaiting() && caught_up.has_written.take();
+        if !is_first_subscriber
+            && !has_written
+            && (caught_up.commands.get() > 0 || caught_up.bytes.get() == bytes)
+        {
             return false;
         }
         let (inbox, id) = (self.inbox.clone(), connection.id);

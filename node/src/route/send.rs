@@ -240,6 +240,9 @@ impl<E: Env> Worker<E> {
             connection.routed().has_watched.set(true);
         }
         let answer = self.new_answer(connection, number, to);
+        if !spec.has(flag::READONLY | flag::PUBSUB) && connection.session.borrow().is_subscribed() {
+            connection.routed().caught_up.has_written.set(true);
+        }
         Answer {
             is_read: spec.has(flag::READONLY) || is_watch(spec),
             // A write that CLIENT PAUSE holds up must not stand before the reads of others, or before UNPAUSE.
@@ -270,6 +273,9 @@ impl<E: Env> Worker<E> {
             answer.kind = Kind::Wait(answer.since);
             connection.client.waits_away.store(true, Ordering::Relaxed);
             connection.routed().blocked.replace(Some((spec, args.iter().map(|arg| arg.to_vec()).collect())));
+        }
+        if (waits || spec.has(flag::WAITS)) && connection.session.borrow().takes_pushes() {
+            connection.routed().lacks_place.set(connection.give_up_place(answer.number));
         }
         let (dry_run, must_wait) = {
             let session = connection.session.borrow();

@@ -8,10 +8,11 @@ use crate::client::tracking::{PARTS, lock};
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::shared::Shared;
-use crate::shared::invalidate::{Trackers, invalidate_all_routed, invalidate_routed};
+use crate::shared::invalidate::{Trackers, invalidate_all_routed, invalidate_for, invalidate_routed};
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use engine::ChangedKey;
+use engine::spec::flag;
 use proto::{ClusterView, FeatureLevel, Slot};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,6 +25,18 @@ impl<E: Env> Connection<E> {
 }
 
 impl<E: Env> Worker<E> {
+    /// A blocked read is answered, whose invalidation may have come first.
+    pub(super) fn invalidate_blocked_read(&self, connection: &Connection<E>) {
+        if let Some((spec, args)) = &*connection.routed().blocked.borrow()
+            && spec.has(flag::READONLY)
+        {
+            let args = Vec::from_iter(args.iter().map(Vec::as_slice));
+            let keys =
+                Vec::from_iter(spec.key_positions(&args).unwrap_or_default().iter().map(|at| args[*at]));
+            invalidate_for(&self.shared, connection.id, &keys);
+        }
+    }
+
     /// Has a link's node remember what is read from now on. On a link of one client it remembers that client too, since only the owner
     /// knows which keys a script reads.
     #[cold]

@@ -15,8 +15,14 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// during the failover take some milliseconds.
 const LAST_ANSWERS: Duration = Duration::from_millis(100);
 
-pub(crate) async fn until_drained<E: Env>(shared: Arc<Shared<E>>, former: NodeId) {
+/// Ends when `primary` knows its role, and `former` has answered its clients. `None`: it has failed.
+pub(crate) async fn until_switched<E: Env>(shared: Arc<Shared<E>>, former: Option<NodeId>, primary: NodeId) {
     let ask = async {
+        let mut connection = call_up(&shared, primary).await?;
+        while connection.call(&[b"ROLE"]).await.ok()?.as_list()?.first()?.as_text()? != "master" {
+            tokio::time::sleep(PAUSE).await;
+        }
+        let Some(former) = former else { return Some(()) };
         let mut connection = call_up(&shared, former).await?;
         while connection.call(&[b"CLUSTER", b"DRAINED"]).await.ok()?.as_int()? == 0 {
             tokio::time::sleep(PAUSE).await;

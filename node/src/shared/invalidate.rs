@@ -105,6 +105,13 @@ pub(crate) fn invalidate_own<E: Env>(shared: &Shared<E>, client: u64, keys: &mut
     }
 }
 
+/// Has one client drop these keys from its cache, if it has one.
+pub(crate) fn invalidate_for<E: Env>(shared: &Shared<E>, client: u64, keys: &[&[u8]]) {
+    if let Some(tracker) = shared.tracking.get(client) {
+        send(shared, &tracker, &Message::Keys(keys));
+    }
+}
+
 /// As [`invalidate_routed`]: any key of another node may have changed.
 pub(crate) fn invalidate_all_routed<E: Env>(shared: &Shared<E>, whom: Trackers) {
     tell_all(shared, |tracker| whom.has(tracker));

@@ -805,6 +805,11 @@ impl<E: Env> Connection<E> {
     pub fn await_answer(&self, number: u64, released: Released) {
         self.queue(Bytes::Awaited(number), 0, released);
     }
+    /// Gives up the place that was kept last. False: there is none for this answer.
+    pub(crate) fn give_up_place(&self, number: u64) -> bool {
+        let is_it = |last: &mut Output| matches!(last.bytes, Bytes::Awaited(awaited) if awaited == number);
+        self.output.borrow_mut().pop_back_if(is_it).is_some()
+    }
     /// Nothing can be sent before another node has answered.
     pub fn awaits_first_answer(&self) -> bool {
         self.output.borrow().front().is_some_and(|first| matches!(first.bytes, Bytes::Awaited(_)))

@@ -582,11 +582,11 @@ impl<E: Env> Driver<E> {
         let is_told = sentinel::tell(&self.shared, |former, primary| {
             let node = |id: &str| NodeId::from_hex(id.as_bytes()).expect("the id of a member");
             let (former, primary) = (node(former), node(primary));
-            let serves =
-                if primary == core.id() { core.is_lease_valid(now) } else { core.is_up_to_date(primary) };
-            let drain = || spawn_local(sentinel::drain::until_drained(self.shared.clone(), former));
-            let is_drained = || self.drains.borrow_mut().entry(former).or_insert_with(drain).is_finished();
-            serves && (!core.membership().is_online(former) || is_drained())
+            let online = core.membership().is_online(former).then_some(former);
+            let ask = || spawn_local(sentinel::drain::until_switched(self.shared.clone(), online, primary));
+            (primary != core.id() || core.is_lease_valid(now))
+                && (online.is_none() && core.is_up_to_date(primary)
+                    || self.drains.borrow_mut().entry(former).or_insert_with(ask).is_finished())
         });
         if is_told {
             self.drains.take();
