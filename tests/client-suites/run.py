@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The tests of go-redis, Predis and redis-rb, as their authors wrote them. Each library reaches Shoal in some of these ways:
+"""The tests of go-redis, Jedis, Predis and redis-rb, as their authors wrote them. Each reaches Shoal in some of these ways:
 
     server           one server
     router           the router of three shards
@@ -14,7 +14,7 @@ A test that fails and is not listed runs against Redis 8.8 with the modules of R
 Some tests measure time, so run this on a machine that has nothing else to do.
 
 The suites use fixed ports, so they run in a network namespace. The script needs the right to make one, Go, PHPUnit 9,
-Ruby with Mocha, and HAProxy.
+Ruby with Mocha, Java, Maven and HAProxy.
 """
 
 import argparse
@@ -27,14 +27,15 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 import go_redis
+import jedis
 import predis
 import redis_rb
-from suite import Results
+from suite import Results, Suite
 
 from harness import SERVER, Failure, Server, check, peers, raise_loopback, skip
 from harness.suites import Router, balanced_routers, former_primary, own_network
 
-SUITES = {"go-redis": go_redis.SUITE, "predis": predis.SUITE, "redis-rb": redis_rb.SUITE}
+SUITES = {"go-redis": go_redis.SUITE, "jedis": jedis.SUITE, "predis": predis.SUITE, "redis-rb": redis_rb.SUITE}
 WAYS = ["server", "router", "former-primary", "balancer"]
 KNOWN = Path(__file__).resolve().with_name("known")
 BY_CHANCE = "? "
@@ -124,22 +125,23 @@ def run_on(way: str, library: str, place: str, names: Collection[str] | None) ->
     """Runs the named tests, or all, against new servers."""
     if names is not None and not names:
         return {}
-    with server_for(way, SUITES[library].port) as server:
+    with server_for(way, SUITES[library]) as server:
         results = SUITES[library].run(place, names)
         check(server.is_running(), f"{library}, {way}: a server has ended")
     return results
 
 
-def server_for(way: str, port: int) -> AbstractContextManager[Server | Router]:
+def server_for(way: str, suite: Suite) -> AbstractContextManager[Server | Router]:
+    port, options = suite.port, [*OPTIONS, *suite.options]
     if way == "router":
         return Router(port)
     if way == "former-primary":
-        return former_primary(port, *OPTIONS)
+        return former_primary(port, *options)
     if way == "balancer":
-        return balanced_routers(port, *OPTIONS)
+        return balanced_routers(port, *options)
     if way == "server":
-        return Server(SERVER, *OPTIONS, port=port)
-    redis = Server(*redis_command() or (), *OPTIONS, port=port)
+        return Server(SERVER, *options, port=port)
+    redis = Server(*redis_command() or (), *options, port=port)
     redis.environment["LD_LIBRARY_PATH"] = str(peers.STACK)
     return redis
 

@@ -28,3 +28,5 @@ class Suite:
     # The set-ups that the suite runs against. `run.py` describes them.
     ways: tuple[str, ...] = ("server", "router")
     port: int = PORT
+    # Of each server, beside those for all suites.
+    options: tuple[str, ...] = ()

@@ -128,7 +128,7 @@ def balanced_routers(port: int, *options: Word) -> Iterator[Server]:
 @contextmanager
 def _one_shard(port: int, *options: Word) -> Iterator[Cluster]:
     """Three nodes with `port-face plain`, the first at `port`. They share users, since tests create theirs at one node."""
-    cluster = Cluster(3, ["--port-face", "plain", *options], NODE_TIMEOUT_MS)
+    cluster = Cluster(3, ["--port-face", "plain", "--cluster-secret", "tests may set a password", *options], NODE_TIMEOUT_MS)
     first = cluster.nodes[0]
     first.port = first.command[first.command.index("--port") + 1] = port
     with cluster:
