@@ -194,6 +194,36 @@ fn a_slot_is_given_up_after_its_script_and_not_with_the_key_that_it_makes() {
 }
 
 #[test]
+fn a_replica_whose_stream_waits_for_a_script_reads_on_and_sends_signs_of_life() {
+    let (primary, replica) = (Server::start(&[]), Server::start(&WORKERS));
+    replica.replicate(&primary);
+    replica.catch_up(&primary);
+    let (mut script, mut signal) = (replica.client(), replica.client());
+    script.send(&["EVAL", AWAIT_GO, "1", "n"]).unwrap();
+    eventually("the script runs", || replica.run("INFO commandstats").contains("numsub"));
+    let offset = |server: &Server, name| server.info(name).parse::<u64>().unwrap();
+    for _ in 0..2 {
+        primary.client().ok("INCR n");
+        let sent = offset(&primary, "master_repl_offset");
+        eventually("the write has arrived", || offset(&replica, "slave_read_repl_offset") >= sent);
+        assert!(offset(&replica, "slave_repl_offset") < sent);
+    }
+    let age_and_idle = || {
+        let link = primary.run("CLIENT LIST TYPE replica");
+        ["age=", "idle="].map(|name| {
+            link.split(' ').find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok()).unwrap()
+        })
+    };
+    let [age_before, _] = age_and_idle();
+    eventually(
+        "a later sign of life",
+        || matches!(age_and_idle(), [age, idle] if age > age_before + idle + 1),
+    );
+    signal.ok("SUBSCRIBE go");
+    eventually("both writes are applied", || replica.run("GET n") == "2");
+}
+
+#[test]
 fn a_replica_applies_what_it_has_received_before_it_becomes_a_primary() {
     for (lines, name) in [("REPLICAOF NO ONE", "replicaof"), ("MULTI\nSLAVEOF NO ONE\nEXEC", "exec")] {
         let (primary, replica) = (Server::start(&[]), Server::start(&WORKERS));

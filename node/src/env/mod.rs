@@ -13,6 +13,8 @@ pub mod open_files;
 pub(crate) mod pool;
 pub mod process_title;
 pub mod rewritten;
+#[doc(hidden)]
+pub mod shared_stream;
 mod silence;
 pub mod socket;
 #[doc(hidden)]
@@ -25,6 +27,7 @@ use crate::config::bytes::to_path;
 use crate::tls::{Acceptor, Connector, Stamp, Tls, TlsSettings};
 use bytes::BufMut;
 use proto::{Mono, Now, WallMs};
+use shared_stream::{SharedStream, SharedTcp};
 use socket::{Listener, Socket, Stream};
 use std::ffi::{OsStr, OsString};
 use std::future::Future;
@@ -132,6 +135,11 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// Tells from any thread whether something has arrived on a connection that its owner has not read. `None`: not for this kind.
     fn arrivals_of(&self, _stream: &Self::Stream) -> Option<HasArrived> {
         None
+    }
+    /// Takes a connection out of this thread's event loop, so that threads can use it in turn. `Err`: this kind does not allow that.
+    #[doc(hidden)]
+    fn share(&self, stream: Self::Stream) -> Result<Box<dyn SharedStream>, Self::Stream> {
+        Err(stream)
     }
     /// Reads certificates and keys. `Err`: the line for the log.
     fn load_tls(&self, _settings: &TlsSettings) -> Result<Tls, String> {
@@ -539,6 +547,15 @@ impl Env for Real {
             }
             _ => None,
         }
+    }
+
+    fn share(&self, stream: Stream) -> Result<Box<dyn SharedStream>, Stream> {
+        if let Stream::Tcp(tcp) = &stream
+            && let Ok(socket) = second_name(tcp)
+        {
+            return Ok(Box::new(SharedTcp::new(socket)));
+        }
+        Err(stream)
     }
 
     fn load_tls(&self, settings: &TlsSettings) -> Result<Tls, String> {

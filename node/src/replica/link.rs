@@ -1,4 +1,4 @@
-//! This node as a replica: connects, introduces itself, syncs, reads the stream, acknowledges; again and again. Another thread
+//! This node as a replica: connects, introduces itself, syncs, and watches over the stream; again and again. Another thread
 //! carries the stream out ([`super::stream_thread`]).
 //!
 //! Invariant: every wait has a deadline, repl-timeout; a link that is silent for that long is closed.
@@ -8,7 +8,7 @@ use super::peer_version::PeerVersion;
 use super::state::{LEVEL_OPTION, LinkStage, Target, new_replid};
 use super::stream_queue::{Order, Told};
 use super::stream_thread::StreamThread;
-use super::{failover, identity, load, side_link};
+use super::{failover, identity, inlet, load, side_link};
 use crate::config::Durability;
 use crate::env::Env;
 use crate::peer::{self, Connection, LinkEnd};
@@ -25,12 +25,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The pause when somebody has to do something first: each try makes the primary save and send everything. Choice.
 const PAUSE_UNREADABLE: Duration = Duration::from_secs(10);
-/// Bytes of a stream that wait to be carried out; then the primary's sending stops. Choice: some seconds of short commands.
-const AHEAD_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// The same while clients are paused. Choice: what the primary holds for a replica that does not read at all, by default.
-const HELD_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// How often is looked whether there is room again.
-const FULL_LOOK: Duration = Duration::from_millis(10);
+/// How often the link looks whether there is room again, or reads ahead of a busy stream thread.
+const BUSY_LOOK: Duration = Duration::from_millis(10);
+/// How often it looks whether that thread is busy. It is the period of the node's other background work.
+const LOOK: Duration = Duration::from_millis(100);
 /// Redis acknowledges once a second.
 const ACK_EVERY: Duration = Duration::from_secs(1);
 
@@ -137,7 +135,7 @@ async fn follow_once<E: Env>(shared: &Arc<Shared<E>>, number: u64, target: &Targ
     shared.env.step_forward();
     tokio::select! {
         biased;
-        end = stream_from(shared, &mut wire) => end,
+        end = stream_from(shared, number, wire) => end,
         never = side_link::run(shared, target, token) => match never {},
     }
 }
@@ -364,10 +362,11 @@ fn rename<E: Env>(shared: &Shared<E>, replid: ReplId, end: Offset) {
     }
 }
 
-/// Hands over what comes, and acknowledges what is carried out.
+/// Keeps the stream going. It reads and acknowledges what the stream thread does not ([`inlet`]).
 async fn stream_from<E: Env>(
     shared: &Arc<Shared<E>>,
-    wire: &mut Connection<E::Stream>,
+    number: u64,
+    wire: Connection<E::Stream>,
 ) -> Result<(), LinkEnd> {
     let (mut ack_due, mut is_asked) = (shared.env.now().mono, false);
     // The primary asked, and this much was not yet on our disk.
@@ -375,69 +374,76 @@ async fn stream_from<E: Env>(
     let (arrivals, stream) = (&shared.replication.arrivals, &shared.replication.stream);
     arrivals.set_link(shared.env.arrivals_of(wire.stream()));
     let _watched = Watched(arrivals);
-    // What came together with the answer to PSYNC.
-    hand_over(shared, wire.take());
-    // `fill` ends by itself after repl-timeout, but is begun again with each acknowledgement.
+    let (socket, behind_psync) = wire.into_parts();
+    inlet::hand_over(shared, number, behind_psync);
+    stream.wake();
+    let timeout = || Duration::from_secs(shared.settings().repl_timeout_s);
+    let (mut own, open_inlet) = match shared.env.share(socket) {
+        Ok(socket) => (None, Some(inlet::open(shared, number, socket))),
+        Err(socket) => (Some(Connection::new(socket, timeout())), None),
+    };
     let mut heard = shared.env.now().mono;
     loop {
         let now = shared.env.now().mono;
         let is_prompt = shared.settings().durability != Durability::Async;
         if std::mem::take(&mut is_asked) || now >= ack_due {
             let ack_every = if is_prompt { shared.settings().in_sync_lag() / 4 } else { ACK_EVERY };
-            acknowledge(shared, wire).await?;
+            acknowledge(shared, number, own.as_mut()).await?;
             ack_due = shared.env.now().mono + ack_every;
         }
         let log_synced = Offset(shared.state.log_synced.load(Ordering::Acquire));
         unsynced = unsynced.filter(|end| shared.settings().appendonly && log_synced < *end);
-        let waiting_max = if shared.pause.holds_writes(now) { HELD_BYTES_MAX } else { AHEAD_BYTES_MAX };
-        let is_full = stream.waiting_bytes() >= waiting_max;
-        if is_full {
-            // What is not read while we hold back is not missed.
-            heard = now;
-        } else if now.since(heard) > Duration::from_secs(shared.settings().repl_timeout_s) {
+        let is_busy = own.is_none() && stream.waiting_bytes() > 0;
+        if is_busy {
+            inlet::read_ahead(shared);
+        }
+        let is_full = inlet::is_full(shared);
+        // What is not read while we hold back is not missed.
+        heard = if is_full { now } else { heard.max(shared.replication.last_io().unwrap_or(heard)) };
+        if now > heard + timeout() {
             return Err(LinkEnd::TimedOut);
         }
+        let look = if is_full || is_busy { BUSY_LOOK } else { shared.env.until_next(LOOK) };
         tokio::select! {
             biased;
-            Told { is_asked: asked, error } = stream.told() => {
-                if let Some(error) = error {
-                    return Err(LinkEnd::Protocol(error));
+            Told { is_asked: asked, end } = stream.told() => {
+                if let Some(end) = end {
+                    return Err(end);
                 }
                 if asked {
                     unsynced = Some(shared.feed.end());
                 }
                 is_asked |= asked || is_prompt;
             }
-            filled = wire.fill(), if !is_full => {
-                filled?;
-                heard = shared.env.now().mono;
-                hand_over(shared, wire.take());
+            Some(read) = read(own.as_mut().filter(|_| !is_full)) => {
+                inlet::hand_over(shared, number, read?);
+                stream.wake();
             }
-            () = tokio::time::sleep(FULL_LOOK), if is_full => {}
+            () = tokio::time::sleep(look), if is_full || open_inlet.is_some() => {}
             () = shared.replication.log_synced.notified(), if is_prompt || unsynced.is_some() => is_asked = true,
             () = tokio::time::sleep(ack_due.since(now)) => {}
         }
     }
 }
 
-/// Gives bytes of the stream to the thread that carries them out.
-fn hand_over<E: Env>(shared: &Shared<E>, bytes: Vec<u8>) {
-    if !bytes.is_empty() {
-        shared.counters.net_in.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        let (now, mut state) = (Some(shared.env.now().mono), shared.replication.state());
-        (state.link.last_io, state.link.followed_at) = (now, now);
-        drop(state);
-        let round = shared.replication.arrivals.begin();
-        shared.replication.stream.add(Order::Bytes { bytes, round });
-    }
+/// `own`: the connection, unless it is shared with the stream thread.
+async fn read<S: tokio::io::AsyncRead + Unpin>(
+    own: Option<&mut Connection<S>>,
+) -> Option<Result<Vec<u8>, LinkEnd>> {
+    let wire = own?;
+    Some(wire.fill().await.map(|_| wire.take()))
 }
 
-async fn acknowledge<E: Env>(shared: &Shared<E>, wire: &mut Connection<E::Stream>) -> Result<(), LinkEnd> {
-    let offset = shared.feed.end().to_string();
-    if !shared.settings().appendonly {
-        return wire.command(&[b"REPLCONF", b"ACK", offset.as_bytes()]).await;
-    }
-    // Redis 7.2: what is on our disk. Older primaries do not look behind the first offset.
-    let synced = shared.state.log_synced.load(Ordering::Acquire).to_string();
-    wire.command(&[b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes()]).await
+async fn acknowledge<E: Env>(
+    shared: &Shared<E>,
+    number: u64,
+    own: Option<&mut Connection<E::Stream>>,
+) -> Result<(), LinkEnd> {
+    let Some(wire) = own else {
+        inlet::acknowledge(shared);
+        return Ok(());
+    };
+    let mut command = Vec::new();
+    inlet::write_acknowledgement(shared, number, &mut command);
+    wire.send(&command).await
 }

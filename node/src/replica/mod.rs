@@ -12,6 +12,7 @@ mod failed_writes;
 pub mod failover;
 mod full_sync;
 pub(crate) mod identity;
+mod inlet;
 mod link;
 mod load;
 pub mod outlets;

@@ -1,5 +1,7 @@
-//! The primary's stream on its way from the link, which reads it, to the thread that carries it out ([`super::stream_thread`]).
+//! The primary's stream between reading it ([`super::inlet`]) and carrying it out ([`super::stream_thread`]).
 
+use crate::env::shared_stream::SharedStream;
+use crate::peer::connection::LinkEnd;
 use proto::lock;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -8,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, oneshot};
 
 /// Reads that wait are joined up to this size. A piece that grew further would be copied again and again, into new pages.
-const JOINED_BYTES_MAX: usize = 256 * 1024;
+pub(super) const JOINED_BYTES_MAX: usize = 256 * 1024;
 
 /// What the thread is to do, in order.
 pub(super) enum Order {
@@ -25,12 +27,23 @@ pub(super) enum Order {
 pub(super) struct Told {
     /// The primary asked for an acknowledgement.
     pub is_asked: bool,
-    /// The stream cannot be carried out any further.
-    pub error: Option<String>,
+    /// The stream cannot be read or carried out any further.
+    pub end: Option<LinkEnd>,
+}
+
+/// A connection to the primary that threads use in turn.
+pub(super) struct Wire {
+    pub stream: Box<dyn SharedStream>,
+    pub link: u64,
+    pub input: Box<[u8]>,
+    /// The rest of an acknowledgement that the socket has not taken.
+    pub unsent: Vec<u8>,
 }
 
 #[derive(Default)]
 pub(super) struct StreamQueue {
+    /// `None`: there is no connection, or the link's task has it alone.
+    pub wire: Mutex<Option<Wire>>,
     orders: Mutex<VecDeque<Order>>,
     bell: Notify,
     is_closed: AtomicBool,
@@ -43,6 +56,12 @@ pub(super) struct StreamQueue {
 
 impl StreamQueue {
     pub fn add(&self, order: Order) {
+        self.push(order);
+        self.wake();
+    }
+
+    /// As [`StreamQueue::add`], without waking the thread.
+    pub fn push(&self, order: Order) {
         if let Order::Bytes { bytes, .. } = &order {
             self.received_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }
@@ -57,8 +76,6 @@ impl StreamQueue {
             }
             (order, _) => orders.push_back(order),
         }
-        drop(orders);
-        self.bell.notify_one();
     }
 
     /// The next order; `None`: there will be none.
@@ -72,6 +89,11 @@ impl StreamQueue {
             }
             self.bell.notified().await;
         }
+    }
+
+    /// Has the thread look at its orders and the connection.
+    pub fn wake(&self) {
+        self.bell.notify_one();
     }
 
     /// No more orders will come.
@@ -102,7 +124,7 @@ impl StreamQueue {
     pub fn tell(&self, what: Told) {
         let mut told = lock(&self.told);
         told.is_asked |= what.is_asked;
-        told.error = what.error.or(told.error.take());
+        told.end = what.end.or(told.end.take());
         drop(told);
         self.has_told.notify_one();
     }
@@ -141,10 +163,10 @@ mod tests {
     #[tokio::test]
     async fn the_link_hears_everything_that_was_told() {
         let queue = StreamQueue::default();
-        queue.tell(Told { is_asked: true, error: None });
-        queue.tell(Told { is_asked: false, error: Some("no".into()) });
+        queue.tell(Told { is_asked: true, end: None });
+        queue.tell(Told { is_asked: false, end: Some(LinkEnd::Closed) });
         queue.tell(Told::default());
-        let Told { is_asked, error } = queue.told().await;
-        assert!(is_asked && error.as_deref() == Some("no"));
+        let Told { is_asked, end } = queue.told().await;
+        assert!(is_asked && matches!(end, Some(LinkEnd::Closed)));
     }
 }

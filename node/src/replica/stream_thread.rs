@@ -5,12 +5,15 @@
 //! change of role does, finds nothing of its stream after that.
 //! Invariant: a link begins where the stream before it has ended: it waits for this thread first.
 
+use super::inlet;
 use super::stream_queue::{Order, StreamQueue, Told};
 use crate::cold::loading::wait_for_room;
 use crate::config::Durability;
 use crate::env::{Env, ThreadMain};
+use crate::peer::LinkEnd;
 use crate::persist::{Applied, Applier, ApplyError};
 use crate::shared::{Shared, throttle};
+use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,9 +62,8 @@ impl Drop for StreamThread<'_> {
 async fn run<E: Env>(shared: Arc<Shared<E>>) {
     // Who has written at the primary reads here next: what came before that should be carried out first.
     shared.env.step_forward();
-    let queue = &shared.replication.stream;
     let mut applier: Option<Applier<E>> = None;
-    while let Some(order) = queue.next().await {
+    while let Some(order) = next_order(&shared).await {
         match order {
             Order::Begin { link, db } => {
                 let next = applier.insert(Applier::of_link(shared.clone(), link).ending_at_failures());
@@ -75,6 +77,17 @@ async fn run<E: Env>(shared: Arc<Shared<E>>) {
                 applier = None;
                 let _ = done.send(());
             }
+        }
+    }
+}
+
+/// Reads from the primary while there is no order.
+async fn next_order<E: Env>(shared: &Shared<E>) -> Option<Order> {
+    loop {
+        tokio::select! {
+            biased;
+            order = shared.replication.stream.next() => return order,
+            () = poll_fn(|cx| inlet::poll_read(shared, cx)) => {}
         }
     }
 }
@@ -103,7 +116,7 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
                     if current.has_failed_write() {
                         shared.replication.note_failed_write(&shared.env);
                     }
-                    told.error = Some(error.to_string());
+                    told.end = Some(LinkEnd::Protocol(error.to_string()));
                     *applier = None;
                 }
             }
@@ -118,14 +131,21 @@ async fn carry_out<E: Env>(shared: &Arc<Shared<E>>, applier: &mut Option<Applier
         shared.persist.tail.ring();
     }
     // Where acknowledgements hold up replies they are sent for all that came at once.
-    if told.is_asked || told.error.is_some() || durability != Durability::Async {
+    let is_awaited = told.is_asked || durability != Durability::Async;
+    // The link answers a question again when the disk has the writes.
+    let needs_link = told.end.is_some() || told.is_asked && shared.settings().appendonly;
+    if needs_link || is_awaited && !inlet::acknowledge(shared) {
         queue.tell(told);
     }
 }
 
 /// The bytes that are received and about to be applied. `None`: the stream is held.
 pub(crate) fn unapplied<E: Env>(shared: &Shared<E>) -> Option<Range<u64>> {
-    (!is_held(shared)).then(|| shared.replication.stream.waiting())
+    if is_held(shared) {
+        return None;
+    }
+    inlet::read_ahead(shared);
+    Some(shared.replication.stream.waiting())
 }
 
 /// Redis: a paused replica takes what its primary sends, and does not carry it out. Nor does one that loads its log anew, or
