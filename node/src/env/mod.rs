@@ -298,7 +298,7 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// From now on the allocator does so by itself whenever so many bytes were freed. `usize::MAX`: it takes its time.
     #[doc(hidden)]
     fn limit_freed_memory(&self, _bytes: usize) {}
-    /// The node has started: gives back the memory of what only its start needed.
+    /// The node has started: tells the service manager.
     fn has_started(&self) {}
     /// Gives the process a title, which `make` makes of the name it was started by; `None`: none.
     fn set_title(&self, _make: &dyn Fn(&str) -> Option<String>) {}
@@ -753,7 +753,6 @@ impl Env for Real {
     }
 
     fn has_started(&self) {
-        give_back_program();
         self.tell_supervisor(supervisor::READY);
     }
 
@@ -788,22 +787,6 @@ fn until_multiple(now: Mono, period: Duration) -> Duration {
 /// Another name of the same socket, which stays non-blocking.
 fn second_name(stream: &tokio::net::TcpStream) -> io::Result<std::net::TcpStream> {
     stream.as_fd().try_clone_to_owned().map(std::net::TcpStream::from)
-}
-
-/// Gives back the program's own pages, many of which only its start has needed: the others are mapped again when they are
-/// met, from the kernel's cache of the file. Breakpoints that a debugger has set by now go with them.
-fn give_back_program() {
-    // From the linker: where the program begins, and where its code ends.
-    unsafe extern "C" {
-        static __executable_start: u8;
-        static etext: u8;
-    }
-    // SAFETY: no pointers.
-    let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
-    let (start, end) = ((&raw const __executable_start).cast_mut(), (&raw const etext).addr());
-    let len = (end - start.addr()) / page * page;
-    // SAFETY: headers, constants and code, which nothing writes to: a thread that comes there finds what is in the file.
-    unsafe { libc::madvise(start.cast(), len, libc::MADV_DONTNEED) };
 }
 
 /// Processor time of this thread or of the process.
