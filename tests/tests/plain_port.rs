@@ -1,5 +1,6 @@
 //! With `port-face plain`, the address of a former primary still shows one server.
 
+use std::collections::BTreeSet;
 use tests::cluster_node::ClusterNode;
 use tests::{Client, Cluster, eventually};
 
@@ -66,4 +67,25 @@ fn a_client_of_sentinel_keeps_its_connection_in_a_failover() {
     eventually("the new primary is named", || {
         client.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster").ends_with(&nodes[1].server.port.to_string())
     });
+}
+
+#[test]
+fn a_scan_ends_although_its_pages_come_from_replicas_that_read_locally() {
+    let nodes = shard();
+    nodes[0].client().ok(&format!("SADD members{}", String::from_iter((0..1000).map(|n| format!(" m{n}")))));
+    for node in &nodes[1..] {
+        node.server.catch_up(&nodes[0].server);
+        node.client().ok("CONFIG SET replica-local-reads yes");
+    }
+    let (mut cursor, mut seen) = ("0".to_string(), BTreeSet::new());
+    for node in nodes[1..].iter().cycle().take(100) {
+        let page = node.server.run(&format!("SSCAN members {cursor} COUNT 100"));
+        let mut words = page.split_whitespace().map(String::from);
+        cursor = words.next().unwrap();
+        seen.extend(words);
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert_eq!((&*cursor, seen.len()), ("0", 1000));
 }

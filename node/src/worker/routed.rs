@@ -404,13 +404,14 @@ impl<E: Env> Worker<E> {
         let has_lease = batch_state.status.has_lease && !session.is_sent_on;
         let is_served_here = |slot: Slot| has_lease && owner(slot) == Some(view.myself);
         let runs_here = |slot: Slot| is_served_here(slot) && !connection.routed().goes_by_link();
-        // After READONLY, or with `replica-local-reads`.
+        // After READONLY, or with `replica-local-reads`. A scan whose pages came from different replicas would begin again and again.
         let is_read_here = |spec: &Spec, slot: Slot| {
             session.is_readonly
                 && !has_lease
                 && !session.is_sent_on
                 && !connection.routed().reads_at_primary()
                 && spec.has(flag::READONLY)
+                && !matches!(&*spec.full_name, "hscan" | "sscan" | "zscan")
                 && owner(slot) == Some(view.my_primary())
         };
         let (engine, settings) = (&self.shared.engine, &batch_state.settings.engine);
