@@ -79,11 +79,15 @@ const SPEED_UPS: &[(&str, &str, &str)] = &[
 /// Stands before Lua's sources.
 const ADDITIONS: &str = include_str!("lua_additions.h");
 
+/// The variable by which `packaging/build` gives flags to the C compiler, one on each line.
+const PROFILE_FLAGS: &str = "SHOAL_LUA_FLAGS";
+
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-changed=lua_additions.h");
+    println!("cargo:rerun-if-env-changed={PROFILE_FLAGS}");
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     let corrected = out.join("lua");
     fs::create_dir_all(&corrected)?;
@@ -106,6 +110,7 @@ fn main() -> Result<()> {
     let mut build = cc::Build::new();
     build.file(out.join("all.c")).define("luaall_c", None).define("LUA_USE_LINUX", None).warnings(false);
     build.flag_if_supported("-fno-semantic-interposition");
+    build.flags(std::env::var(PROFILE_FLAGS).unwrap_or_default().lines());
     if std::env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() {
         build.define("LUA_USE_APICHECK", None);
     }

@@ -33,8 +33,12 @@ class Connection(ABC, Generic[R]):
 
     def calls(self, commands: Sequence[Iterable[Word]]) -> list[R]:
         """A pipeline: sends all commands, then reads all replies."""
-        self._socket.sendall(b"".join(map(encode, commands)))
+        self.send_only(commands)
         return [self.read() for _ in commands]
+
+    def send_only(self, commands: Sequence[Iterable[Word]]) -> None:
+        """Sends commands, and does not wait for their replies."""
+        self._socket.sendall(b"".join(map(encode, commands)))
 
     @abstractmethod
     def read(self) -> R:
