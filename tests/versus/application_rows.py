@@ -26,7 +26,7 @@ class Row:
     label: str
     program: Callable[[], list[str] | None]
     library: str
-    # Enough for about a second with one client.
+    # Enough for about a second with one client. A turn has a part of them.
     units: int
     is_routed: bool = True
     # Copies of a recording differ in their database, and channels belong to none.

@@ -18,7 +18,7 @@ import tempfile
 from collections.abc import Iterator
 
 from servers import LOAD_CPU, OURS, Server
-from sweep_load import SCENES, measure, running
+from sweep_load import BEFORE, SCENES, measure, running
 from sweep_rows import LEFT_OUT, ROWS
 
 from harness import SERVER, Failure, check
@@ -99,13 +99,13 @@ def sweep(paths: dict[str, str], rows: dict[str, list[str]], rounds: int, second
     return figures
 
 
-def report(figures: dict[str, dict[str, float]]) -> None:
+def report(figures: dict[str, dict[str, float]], others: list[str]) -> None:
     ours = {label: us[OURS] for label, us in figures.items() if OURS in us}
     peers = {label: [us for name, us in figures[label].items() if name != OURS] for label in ours}
     ratios = {label: ours[label] / min(peers[label]) for label in ours if peers[label]}
-    print("".join(f"{name:>10}" for name in (OURS, *PEERS, "ratio")) + "  row (µs of server processor time)")
+    print("".join(f"{name:>10}" for name in (OURS, *others, "ratio")) + "  row (µs of server processor time)")
     for label in sorted(ours, key=lambda label: -ratios.get(label, 0)):
-        cells = [*map(figures[label].get, (OURS, *PEERS)), ratios.get(label)]
+        cells = [*map(figures[label].get, (OURS, *others)), ratios.get(label)]
         shown = "".join(f"{'-':>10}" if cell is None else f"{cell:10.2f}" for cell in cells)
         print(f"{shown}  {label}{'' if label in ratios else '  (without a peer)'}")
     above = ", ".join(f"{sum(ratio > limit for ratio in ratios.values())} above {limit}" for limit in (1.0, 1.1, 1.5, 2.0))
@@ -119,6 +119,7 @@ def main() -> None:
     parser.add_argument("--check", action="store_true", help="only check the coverage, and try each row on Shoal")
     parser.add_argument("--rounds", type=int, default=1, help="show the medians of this many rounds")
     parser.add_argument("--seconds", type=float, default=0.1, help="the time for one row on one server")
+    parser.add_argument("--before", metavar="SERVER", help="compare with this build of Shoal instead of the peers")
     arguments = parser.parse_args()
     check(arguments.rounds > 0 and arguments.seconds >= 0.01, "--rounds must be at least 1, and --seconds at least 0.01")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -133,9 +134,10 @@ def main() -> None:
         print(f"{len(figures)} rows were tried")
     else:
         peers = {name: path for name, package in PEERS.items() if (path := conda_server(package))}
+        peers = {BEFORE: arguments.before} if arguments.before else peers
         os.sched_setaffinity(0, {int(LOAD_CPU)})
         figures = sweep({OURS: SERVER, **peers}, rows, arguments.rounds, arguments.seconds)
-        report(figures)
+        report(figures, list(peers))
     check(all(OURS in us for us in figures.values()), "Shoal refuses the rows that are named above")
 
 

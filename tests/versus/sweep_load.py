@@ -14,6 +14,9 @@ from sweep_rows import FIXTURES, SCRIPTS, WORDS
 
 from harness import TextClient, check, encode, free_port, wait
 
+# Another build of Shoal, in the place of the peers.
+BEFORE = "before"
+
 CONNECTIONS = 12
 # `$i` begins again after this many. By then SPOP has taken nearly every old member from a set of 1,000, so it keeps its size.
 NUMBERS = 4800
@@ -92,7 +95,7 @@ class Line(TextClient):
 @contextlib.contextmanager
 def running(name: str, path: str, scene: str, folder: str, is_pinned: bool) -> Iterator[tuple[Server, int]]:
     """A server that is ready for the rows of a scene, and the port for the load. A certificate may be written to `folder`."""
-    workers, options, tls_port = ["--workers", "1"] if name == OURS else [], SCENES[scene].options.split(), 0
+    workers, options, tls_port = ["--workers", "1"] if name in (OURS, BEFORE) else [], SCENES[scene].options.split(), 0
     if scene == "TLS":
         tls_port, key, cert = free_port(), f"{folder}/{name}.key", f"{folder}/{name}.crt"
         request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]

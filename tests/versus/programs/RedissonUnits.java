@@ -19,15 +19,14 @@ final class RedissonUnits {
             error.printStackTrace();
             System.exit(1);
         });
-        int clients = Integer.parseInt(args[2]), warm = Integer.parseInt(args[3]), total = Integer.parseInt(args[4]);
+        int clients = Integer.parseInt(args[2]), total = Integer.parseInt(args[3]);
         Config config = new Config();
         config.useSingleServer().setAddress("redis://127.0.0.1:" + args[1]);
         Work work = args[0].equals("lock") ? lock(Redisson.create(config), total) : limiter(Redisson.create(config), total);
-        run(work, clients, 0, warm);
-        System.out.println("ready");
-        System.in.read();
-        System.out.println(run(work, clients, warm, total).mapToObj(Long::toString).collect(Collectors.joining(" ")));
-        System.in.readAllBytes();
+        for (Scanner input = new Scanner(System.in); input.hasNextInt(); ) {
+            LongStream latencies = run(work, clients, input.nextInt(), input.nextInt());
+            System.out.println(latencies.mapToObj(Long::toString).collect(Collectors.joining(" ")));
+        }
         System.exit(work.isRight.getAsBoolean() ? 0 : 1);
     }
 

@@ -4,7 +4,7 @@
 require 'Illuminate/Queue/autoload.php';
 require 'Illuminate/Redis/autoload.php';
 
-[$port, $clients, $warm, $total] = array_map('intval', array_slice($argv, 2));
+[$port, $clients, $total] = array_map('intval', array_slice($argv, 2));
 
 function connect(int $port): Illuminate\Queue\RedisQueue
 {
@@ -42,12 +42,9 @@ for ($children = []; count($children) < $clients; fclose($parent)) {
     [$children[], $parent] = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_STREAM, 0);
     if (pcntl_fork() === 0) client($parent, connect($port), $clients);
 }
-$warming = run($children, 0, $warm);
-echo "ready\n";
-fgets(STDIN);
-$measured = run($children, $warm, $total);
-echo implode(' ', array_column($measured, 0)), "\n";
-stream_get_contents(STDIN);
-$taken = array_column([...$warming, ...$measured], 1);
+for ($taken = []; $range = fscanf(STDIN, '%d %d'); array_push($taken, ...array_column($units, 1))) {
+    $units = run($children, ...$range);
+    echo implode(' ', array_column($units, 0)), "\n";
+}
 sort($taken);
 exit($taken === range(0, $total - 1) && connect($port)->size() === 0 ? 0 : 1);

@@ -1,5 +1,5 @@
 # The protocol of applications.py, for Sidekiq. A client is a thread. It adds a job and waits until a worker has run it.
-PORT, CLIENTS, WARM, TOTAL = ARGV.drop(1).map(&:to_i)
+PORT, CLIENTS, TOTAL = ARGV.drop(1).map(&:to_i)
 ENV["REDIS_URL"] = "redis://127.0.0.1:#{PORT}"
 require "sidekiq/cli"
 
@@ -30,11 +30,10 @@ $stdout.sync = true
 Redis.silence_deprecations = true
 Sidekiq.logger = Sidekiq::Logger.new($stderr, level: :warn)
 Sidekiq::Launcher.new(Sidekiq.options.merge!(queues: ["default"], concurrency: CLIENTS)).run
-run(0, WARM)
-puts "ready"
-$stdin.gets
-run(WARM, TOTAL)
-puts LATENCIES.drop(WARM).join(" ")
-$stdin.read
+$stdin.each_line do |line|
+  first, stop = line.split.map(&:to_i)
+  run(first, stop)
+  puts LATENCIES[first...stop].join(" ")
+end
 abort "a job was done twice, or still waits" unless RUNS.all?(&:empty?) && Sidekiq.redis { _1.llen("queue:default") }.zero?
 exit!(0)

@@ -4,7 +4,6 @@ package main
 import (
 	"bufio"
 	"fmt"
-	"io"
 	"os"
 	"strconv"
 	"strings"
@@ -20,7 +19,7 @@ type work struct {
 }
 
 func main() {
-	clients, warm, total := argument(3), argument(4), argument(5)
+	clients, total := argument(3), argument(4)
 	library := libraries[os.Args[1]](redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + os.Args[2]}), total)
 	latencies := make([]string, total)
 	run := func(first, end int) {
@@ -36,13 +35,12 @@ func main() {
 		}
 		group.Wait()
 	}
-	input := bufio.NewReader(os.Stdin)
-	run(0, warm)
-	fmt.Println("ready")
-	must(input.ReadString('\n'))
-	run(warm, total)
-	fmt.Println(strings.Join(latencies[warm:], " "))
-	must(io.ReadAll(input))
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		var first, end int
+		must(fmt.Sscan(input.Text(), &first, &end))
+		run(first, end)
+		fmt.Println(strings.Join(latencies[first:end], " "))
+	}
 	library.verify()
 }
 

@@ -1,8 +1,8 @@
 // The protocol of applications.py, for Node.js. A client is an async loop. All share the connections of the library.
-const { once } = require("events");
+const { createInterface } = require("readline");
 const libraries = require("./libraries.js");
 
-async function main(library, port, clients, warm, total) {
+async function main(library, port, clients, total) {
   const { unit, verify } = await libraries[library](`redis://127.0.0.1:${port}`, clients, total);
   const latencies = new Array(total).fill(0);
   async function client(first, end) {
@@ -12,13 +12,11 @@ async function main(library, port, clients, warm, total) {
       latencies[number] = Math.round((performance.now() - begun) * 1000);
     }
   }
-  const run = (first, end) => Promise.all(Array.from({ length: clients }, (_, at) => client(first + at, end)));
-  await run(0, warm);
-  console.log("ready");
-  await once(process.stdin, "data");
-  await run(warm, total);
-  console.log(latencies.slice(warm).join(" "));
-  await once(process.stdin, "end");
+  for await (const line of createInterface(process.stdin)) {
+    const [first, end] = line.split(" ").map(Number);
+    await Promise.all(Array.from({ length: clients }, (_, at) => client(first + at, end)));
+    console.log(latencies.slice(first, end).join(" "));
+  }
   await verify();
   process.exit(0);
 }

@@ -8,7 +8,7 @@ from libraries import LIBRARIES
 
 
 def main() -> None:
-    port, clients, warm, total = map(int, sys.argv[2:])
+    port, clients, total = map(int, sys.argv[2:])
     unit, verify = LIBRARIES[sys.argv[1]](f"redis://127.0.0.1:{port}", clients, total)
     latencies = [0] * total
 
@@ -19,12 +19,10 @@ def main() -> None:
             latencies[number] = (time.monotonic_ns() - begun_ns) // 1000
 
     with ThreadPoolExecutor(clients) as threads:
-        list(threads.map(client, [range(at, warm, clients) for at in range(clients)]))
-        print("ready", flush=True)
-        sys.stdin.readline()
-        list(threads.map(client, [range(warm + at, total, clients) for at in range(clients)]))
-    print(*latencies[warm:], flush=True)
-    sys.stdin.read()
+        for line in sys.stdin:
+            first, end = map(int, line.split())
+            list(threads.map(client, [range(first + at, end, clients) for at in range(clients)]))
+            print(*latencies[first:end], flush=True)
     verify()
 
 
