@@ -42,6 +42,7 @@ mod http;
 mod import;
 mod imports;
 mod joining;
+mod key_by_key;
 mod leaving;
 mod loading;
 mod local_cluster;

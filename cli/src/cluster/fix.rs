@@ -3,7 +3,7 @@
 
 use super::nodes::{Node, Nodes, call, describe, ranges_text as text, shards_by_seeds};
 use super::{AdminError, Output, Result, wait};
-use crate::client::{Address, Login};
+use crate::client::{Address, Client, Login};
 use proto::resp::Value;
 use proto::{Slot, SlotRange};
 use std::collections::BTreeMap;
@@ -248,10 +248,6 @@ fn open_slots(nodes: &Nodes) -> Result<BTreeMap<u16, (String, String)>> {
 
 /// Ends a move that went key by key: where keys have arrived, the rest follows; else the slot stays.
 fn close(nodes: &Nodes, slot: &str, from: &Node, to: &Node, login: &Login, out: &Output) -> Result<()> {
-    let count = |node: &Node| -> Result<i64> {
-        let counted = call(&mut nodes.connect(node)?, &["CLUSTER", "COUNTKEYSINSLOT", slot])?;
-        Ok(counted.as_int().unwrap_or(0))
-    };
     let ended = |owner: &Node, text: String| {
         out.item(
             "ended_moves",
@@ -259,7 +255,9 @@ fn close(nodes: &Nodes, slot: &str, from: &Node, to: &Node, login: &Login, out: 
             format!("[OK] {text}"),
         );
     };
-    let is_begun = !from.is_failed() && !to.is_failed() && count(to)? > 0;
+    let is_begun = !from.is_failed()
+        && !to.is_failed()
+        && !databases_with_keys(&mut nodes.connect(to)?, slot)?.is_empty();
     if !is_begun {
         let living = if from.is_failed() { to } else { from };
         call(&mut nodes.connect(living)?, &["CLUSTER", "SETSLOT", slot, "STABLE"])?;
@@ -268,15 +266,40 @@ fn close(nodes: &Nodes, slot: &str, from: &Node, to: &Node, login: &Login, out: 
     }
     let mut source = nodes.connect(from)?;
     call(&mut source, &["CLUSTER", "SETSLOT", slot, "MIGRATING", &to.id])?;
+    for db in databases_with_keys(&mut source, slot)? {
+        migrate_keys(&mut source, (slot, &db), to, login)?;
+    }
+    for node in [to, from] {
+        call(&mut nodes.connect(node)?, &["CLUSTER", "SETSLOT", slot, "NODE", &to.id])?;
+    }
+    ended(to, format!("Slot {slot} has moved from {} to {}.", from.address, to.address));
+    Ok(())
+}
+
+/// The numbers of the databases in which a node has keys of a slot.
+fn databases_with_keys(node: &mut Client, slot: &str) -> Result<Vec<String>> {
+    let (info, mut found) = (super::nodes::text(node, &["INFO", "keyspace"])?, Vec::new());
+    for (db, _) in info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')) {
+        call(node, &["SELECT", db])?;
+        if call(node, &["CLUSTER", "COUNTKEYSINSLOT", slot])?.as_int() != Some(0) {
+            found.push(db.to_string());
+        }
+    }
+    Ok(found)
+}
+
+fn migrate_keys(source: &mut Client, (slot, db): (&str, &str), to: &Node, login: &Login) -> Result<()> {
+    call(source, &["SELECT", db])?;
     loop {
-        let keys = call(&mut source, &["CLUSTER", "GETKEYSINSLOT", slot, KEYS_MAX])?;
+        let keys = call(source, &["CLUSTER", "GETKEYSINSLOT", slot, KEYS_MAX])?;
         let keys: Vec<&[u8]> =
             keys.as_list().unwrap_or_default().iter().filter_map(Value::as_bytes).collect();
         if keys.is_empty() {
-            break;
+            return Ok(());
         }
         let port = to.address.port.to_string();
-        let mut words: Vec<&[u8]> = vec![b"MIGRATE", to.address.host.as_bytes(), port.as_bytes(), b"", b"0"];
+        let mut words: Vec<&[u8]> =
+            vec![b"MIGRATE", to.address.host.as_bytes(), port.as_bytes(), b"", db.as_bytes()];
         // The source has served every key that it has: its value is the newer one.
         words.extend([&b"60000"[..], b"REPLACE"]);
         match (&login.user, &login.password) {
@@ -288,13 +311,8 @@ fn close(nodes: &Nodes, slot: &str, from: &Node, to: &Node, login: &Login, out: 
         }
         words.push(b"KEYS");
         words.extend(keys);
-        call(&mut source, &words)?;
+        call(source, &words)?;
     }
-    for node in [to, from] {
-        call(&mut nodes.connect(node)?, &["CLUSTER", "SETSLOT", slot, "NODE", &to.id])?;
-    }
-    ended(to, format!("Slot {slot} has moved from {} to {}.", from.address, to.address));
-    Ok(())
 }
 
 #[cfg(test)]

@@ -377,6 +377,7 @@ pub fn check_presence(
     if route == Route::Here {
         return Ok(());
     }
+    check_patterns(spec, args)?;
     let places = spec.key_positions(args).unwrap_or_default();
     let names = Vec::from_iter(places.iter().map(|place| args[*place]));
     judge_presence(context, session, route, keys, slot, &names, spec.command.flags)
@@ -393,12 +394,22 @@ pub(super) fn check_presence_of_queued(
     let mut names: Vec<&[u8]> = Vec::new();
     for (spec, args) in session.multi.iter().flat_map(|multi| &multi.queue) {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        check_patterns(spec, &args)?;
         names.extend(spec.key_positions(&args).unwrap_or_default().iter().map(|place| args[*place]));
     }
     names.sort_unstable();
     names.dedup();
     let flags = session.multi.as_ref().map_or(0, |multi| multi.flags());
     judge_presence(context, session, route, keys, slot, &names, flags)
+}
+
+/// For a slot that moves key by key. The keys that the patterns of SORT name may be at either node.
+pub(crate) fn check_patterns(spec: &Spec, args: Args) -> Result<(), Error> {
+    if spec.has(flag::ANY_KEY) && crate::script::reach::has_pattern(args) {
+        Err(Error::TryAgain)
+    } else {
+        Ok(())
+    }
 }
 
 /// For a slot that moves key by key. Valkey 9 refuses MOVE and COPY to another database in the same way.

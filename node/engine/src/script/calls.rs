@@ -92,6 +92,7 @@ pub(super) struct Run<'r, 'g> {
     pub has_written: bool,
     /// It has done what a second run would do again.
     pub has_acted: bool,
+    pub declared_keys: Args<'r>,
     /// Keys that it has used in a slot that moves key by key, with their databases. The other node cannot have them, even if the
     /// script deletes them here.
     pub local_keys: BTreeSet<(u16, Vec<u8>)>,
@@ -364,7 +365,9 @@ impl Run<'_, '_> {
             [slot] if route != Route::Here => slot,
             _ => return Ok(()),
         };
-        admission::check_database(self.context, spec.command.flags).or_else(|_| refused(NOT_LOCAL))?;
+        admission::check_database(self.context, spec.command.flags)
+            .and(admission::check_patterns(spec, args))
+            .or_else(|_| refused(NOT_LOCAL))?;
         let places = spec.key_positions(args).unwrap_or_default();
         let keys: Vec<_> = places.iter().map(|place| (self.session.db, args[*place].to_vec())).collect();
         if !keys.iter().all(|key| self.local_keys.contains(key) || self.keys.peek(&key.1).is_some()) {
@@ -372,6 +375,12 @@ impl Run<'_, '_> {
                 .or_else(|_| refused(NOT_LOCAL))?;
         }
         let is_new = |key: &&_| !self.local_keys.contains(*key);
+        // The source has said that it lacks the declared keys. It may still have any other.
+        let is_declared =
+            |(db, key): &&(u16, Vec<u8>)| *db == self.client.db && self.declared_keys.contains(&&key[..]);
+        if keys.iter().filter(is_new).any(|key| !is_declared(&key) && self.keys.peek(&key.1).is_none()) {
+            return refused(NOT_LOCAL);
+        }
         if keys.iter().filter(is_new).any(|key| self.keys.lacks_partner(&key.1, flag::SCRIPT)) {
             return refused(NOT_LOCAL);
         }

@@ -48,11 +48,16 @@ struct Prepared {
 impl Prepared {
     /// What it may do with these arguments.
     fn bounds(&self, context: &mut ExecContext, args: Args) -> Result<Bounds, Error> {
-        let table = &context.engine.table;
         if self.is_ro || self.known.flags.has(ScriptFlags::NO_WRITES) {
             // It can always begin again, so it finds out as it runs.
             return Ok(Bounds::default());
         }
+        self.bounds_of_bytecode(context, args)
+    }
+
+    #[inline]
+    fn bounds_of_bytecode(&self, context: &mut ExecContext, args: Args) -> Result<Bounds, Error> {
+        let table = &context.engine.table;
         let vm = context.local.scripts.last_vm(self.kind);
         let plan = match &self.known.source {
             Source::Script(script) => {
@@ -281,6 +286,13 @@ pub(crate) fn execute(
     if let Err(error) = check(context, session, &prepared, args, is_oom) {
         return Ok(fail(context, spec, args, session.db, &error, out));
     }
+    // Its undeclared keys may be at either end of a move. A router has it wait for the end, so that it does not fail half way.
+    if route != admission::Route::Here
+        && session.face != crate::execute::session::Face::Cluster
+        && prepared.bounds_of_bytecode(context, args)?.reach != super::reach::Reach::Declared
+    {
+        return Err(Error::TryAgain);
+    }
     let script = exclusion::Script {
         bounds: prepared.bounds(context, args)?,
         needs_gate: prepared.known.source.needs_gate().load(Ordering::Relaxed),
@@ -450,6 +462,7 @@ fn invoke<'g>(
         again: None,
         has_written: false,
         has_acted: false,
+        declared_keys: invocation.keys,
         local_keys: BTreeSet::new(),
         gives_up,
         is_on_worker: aside.is_some(),

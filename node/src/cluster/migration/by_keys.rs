@@ -2,8 +2,11 @@
 
 use super::foreign::foreign_slots;
 use crate::env::Env;
+use crate::route::link::call_up;
 use crate::shared::Shared;
-use proto::Slot;
+use engine::Error;
+use proto::resp::encode_command;
+use proto::{NodeId, Slot};
 use std::time::Duration;
 use storage::lock_queue::Ticket;
 
@@ -39,5 +42,33 @@ pub async fn await_earlier_commands<E: Env>(shared: &Shared<E>, slot: Slot) {
         }
         drop(closed);
         tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Before a slot is taken from its source, which then deletes what it has left. Tools that know only database 0 leave the keys of the others.
+pub(crate) async fn check_other_databases<E: Env>(
+    shared: &Shared<E>,
+    slot: Slot,
+    source: NodeId,
+) -> Result<(), Error> {
+    let refusal = |why: &str| {
+        let text = format!(
+            "Can't assign hashslot {slot} while its source {why}. `shoal-cli cluster fix` ends the move"
+        );
+        Err(Error::err(&text))
+    };
+    let (databases, mut commands) = (shared.engine.keyspace.databases(), Vec::new());
+    for db in 1..databases {
+        encode_command(&["SELECT", &db.to_string()], &mut commands);
+        encode_command(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()], &mut commands);
+    }
+    let ask = async {
+        call_up(shared, source).await?.exchange(&commands, 2 * usize::from(databases - 1)).await.ok()
+    };
+    let replies = ask.await.filter(|replies| !replies.iter().any(|reply| reply.starts_with(b"-")));
+    let Some(replies) = replies else { return refusal("does not say which databases have its keys") };
+    match replies.chunks(2).position(|pair| pair[1] != b":0\r\n") {
+        Some(at) => refusal(&format!("still holds keys of it in database {}", at + 1)),
+        None => Ok(()),
     }
 }

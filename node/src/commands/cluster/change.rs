@@ -292,6 +292,11 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         }
     }
     let is_leaving = matches!(request, Request::Migrating { .. });
+    // The owner looks at its own keys.
+    let is_taken =
+        matches!(request, Request::SlotTo { node, .. } if owner != Some(node) && owner != Some(me));
+    let source = owner
+        .filter(|_| is_taken && view.hint(slot).is_some() && cx.shared().engine.keyspace.databases() > 1);
     let is_arriving = matches!(request, Request::Importing { .. })
         || matches!(request, Request::SlotTo { node, .. } if node == me);
     let (pending_reply, shared) = (cx.pending_reply(), cx.shared().clone());
@@ -312,14 +317,17 @@ pub fn set_slot<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let needs_room =
         matches!(request, Request::Importing { .. }) && room::free_bytes(&shared, true).is_some();
     let has_former_keys = is_arriving && by_keys::has_former_keys(&shared, slot);
-    if needs_room || has_former_keys {
+    if needs_room || has_former_keys || source.is_some() {
         spawn_local(async move {
             if has_former_keys && !by_keys::await_no_former_keys(&shared, slot).await {
                 return answer_to(pending_reply)(Err(Refusal::NoQuorum));
             }
-            if let Request::Importing { source, .. } = request
-                && let Err(error) = room::check_import(&shared, slot, source).await
-            {
+            let checked = match (&request, source) {
+                (Request::Importing { source, .. }, _) => room::check_import(&shared, slot, *source).await,
+                (_, Some(source)) => by_keys::check_other_databases(&shared, slot, source).await,
+                _ => Ok(()),
+            };
+            if let Err(error) = checked {
                 return pending_reply.answer(|out| out.error(&error.to_string()));
             }
             shared.control.ask(Command::Decide(request), answer_to(pending_reply));
