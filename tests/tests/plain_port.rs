@@ -89,3 +89,33 @@ fn a_scan_ends_although_its_pages_come_from_replicas_that_read_locally() {
     }
     assert_eq!((&*cursor, seen.len()), ("0", 1000));
 }
+
+#[test]
+fn a_former_primary_runs_the_whole_pipeline_of_a_client_that_has_closed_its_connection() {
+    let nodes = shard();
+    fail_over(&nodes);
+    let mut client = nodes[0].client();
+    client.ok("PING");
+    client
+        .send_raw("INCR n\r\nEVAL \"return redis.call('INCR', KEYS[1])\" 1 n\r\n".repeat(50).as_bytes())
+        .unwrap();
+    drop(client);
+    eventually("all commands have run", || nodes[1].server.run("GET n") == "100");
+}
+
+#[test]
+fn a_client_of_sentinel_is_not_disconnected_in_the_middle_of_a_pipeline() {
+    let nodes = shard();
+    nodes[0].client().ok(&format!("CONFIG SET sentinel-port {}", tests::server::free_port()));
+    let mut client = nodes[0].client();
+    client.ok("SET n 0");
+    nodes[0].client().ok("CLIENT PAUSE 600000 WRITE");
+    client.send_raw("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n".repeat(200).as_bytes()).unwrap();
+    eventually("it waits", || nodes[0].server.info("blocked_clients") == "1");
+    fail_over(&nodes);
+    nodes[0].client().ok("CLIENT UNPAUSE");
+    for count in 1..=200 {
+        assert_eq!(client.receive_text(), count.to_string());
+    }
+    assert!(client.receive().is_err());
+}

@@ -111,3 +111,52 @@ fn a_pop_needs_no_shard_behind_the_key_that_it_takes_from() {
     routers.nodes[2].server.freeze();
     assert_eq!(routers.client(0).run("BLPOP b c a 0"), "c job");
 }
+
+#[test]
+fn the_blocked_client_of_a_deleted_user_takes_nothing() {
+    let routers = routers();
+    for node in &routers.nodes {
+        node.client().ok("ACL SETUSER worker on nopass ~a +blpop");
+    }
+    // At the client's node, and at the owner.
+    for (at, deleted_at) in [(0, 0), (1, 2)] {
+        let mut worker = routers.client(at);
+        worker.ok("AUTH worker any");
+        send(&mut worker, "BLPOP a 0;");
+        routers.count_blocked(2, "1");
+        routers.nodes[deleted_at].client().ok("ACL DELUSER worker");
+        assert!(worker.receive().ok().is_none_or(|reply| reply.is_error()));
+        assert_eq!(pipeline(&mut routers.client(2), "RPUSH a job; LPOP a;"), ["1", "job"]);
+    }
+}
+
+#[test]
+fn a_wait_that_follows_its_slot_has_only_the_rest_of_its_time() {
+    let routers = routers();
+    let (mut monitor, mut worker) = (routers.nodes[1].client(), routers.client(2));
+    monitor.ok("MONITOR");
+    send(&mut worker, "BLPOP a 1000;");
+    routers.count_blocked(2, "1");
+    routers.nodes[2]
+        .client()
+        .ok(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {}", routers.nodes[1].id));
+    let line = std::iter::repeat_with(|| monitor.receive_text()).find(|line| line.contains("BLPOP")).unwrap();
+    assert!(line.contains(r#""a" "9"#), "{line}");
+}
+
+#[test]
+fn unblocking_a_client_leaves_the_transaction_of_its_command_alone() {
+    let routers = routers();
+    let (mut worker, owner) = (routers.client(0), &routers.nodes[1].server);
+    let id = worker.run("CLIENT ID");
+    worker.ok("LMOVE c a LEFT LEFT");
+    // The first try for a hold is under way when the client is unblocked, and finds the owner busy.
+    owner.run("CLIENT PAUSE 600000 WRITE");
+    owner.freeze();
+    send(&mut worker, "BLMOVE c a LEFT LEFT 0;");
+    routers.count_blocked(0, "1");
+    routers.client(0).ok(&format!("CLIENT UNBLOCK {id}"));
+    owner.signal(libc::SIGCONT);
+    owner.run("CLIENT UNPAUSE");
+    assert_eq!(worker.receive_text(), "(nil)");
+}

@@ -41,13 +41,14 @@ fn a_user_who_only_reads_moves_no_slot_and_others_evict_nothing() {
     let mut client = Client::connect(nodes[0].open_router()).unwrap();
     client.ok("CONFIG SET maxmemory-policy allkeys-lru");
     for node in &nodes {
-        node.client().ok("ACL SETUSER reports on nopass %R~* +@read");
+        node.client().ok("ACL SETUSER reports on nopass ~* +@read +eval");
     }
     for user in ["reports", "default"] {
         assert!(!nodes[0].server.log().contains("move to one shard"));
         client.ok(&format!("AUTH {user} any"));
         for _ in 0..300 {
             client.ok("SINTER a b");
+            assert_eq!(client.run("EVAL return(redis.call('EXISTS',KEYS[1],KEYS[2])) 2 a b"), "0");
         }
     }
     eventually("it is refused", || {

@@ -104,6 +104,12 @@ fn disconnect<E: Env>(shared: &Shared<E>, ids: &BTreeSet<u64>, spared: Option<u6
     for client in shared.clients.all() {
         if ids.contains(&client.user_id.load(Ordering::Relaxed)) && spared != Some(client.id) {
             client.kill();
+            if client.has(crate::client::registry::state::HOP) {
+                // Now, so that none of them takes an element that is pushed after the reply.
+                for wait in shared.clients.shared_waits.of_link(client.id) {
+                    shared.claim_shared_wait(wait, ClientMessage::Demoted);
+                }
+            }
             shared.tell(&client, ClientMessage::Kill { is_soft: true });
         }
     }

@@ -26,6 +26,8 @@ pub struct Client {
     pub(crate) owner: AtomicUsize,
     /// What it listens to, while it moves to another worker.
     pub(crate) moving_subscriptions: Mutex<Option<Box<super::pubsub::Subscriptions>>>,
+    /// Its request for the replication stream, while it moves to the first worker.
+    pub(crate) moving_sync: Mutex<Option<crate::replica::state::SyncRequest>>,
     pub peer: SocketAddr,
     pub own: SocketAddr,
     /// It came by the Unix socket at this path.
@@ -285,6 +287,7 @@ impl Clients {
             worker: AtomicUsize::new(worker),
             owner: AtomicUsize::new(worker),
             moving_subscriptions: Mutex::default(),
+            moving_sync: Mutex::default(),
             peer,
             own,
             unix_path: self.unix_path.get().filter(|_| peer == UNIX_ADDRESS).cloned(),

@@ -5,9 +5,17 @@ use proto::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// By their ids, each with the index of its worker.
+/// By their ids.
 #[derive(Default)]
-pub(crate) struct SharedWaits(Mutex<BTreeMap<u64, (usize, Arc<Waiter>)>>);
+pub(crate) struct SharedWaits(Mutex<BTreeMap<u64, Wait>>);
+
+#[derive(Clone)]
+struct Wait {
+    worker: usize,
+    /// The client id of its link.
+    link: u64,
+    waiter: Arc<Waiter>,
+}
 
 /// The id of the first wait on a link. No client has such an id, and links do not count far enough to meet.
 pub(crate) fn first_id(random: u64) -> u64 {
@@ -15,18 +23,22 @@ pub(crate) fn first_id(random: u64) -> u64 {
 }
 
 impl SharedWaits {
-    pub fn add(&self, worker: usize, waiter: Arc<Waiter>) {
-        lock(&self.0).insert(waiter.session, (worker, waiter));
+    pub fn add(&self, worker: usize, link: u64, waiter: Arc<Waiter>) {
+        lock(&self.0).insert(waiter.session, Wait { worker, link, waiter });
     }
     pub fn remove(&self, id: u64) {
         lock(&self.0).remove(&id);
     }
     /// Ends a wait, and returns the worker that has to be told. `None`: it has ended already.
     pub fn claim(&self, id: u64) -> Option<usize> {
-        let (worker, waiter) = lock(&self.0).get(&id).cloned()?;
+        let Wait { worker, waiter, .. } = lock(&self.0).get(&id).cloned()?;
         waiter.claim().then_some(worker)
     }
+    /// The ids of the waits on a link.
+    pub fn of_link(&self, link: u64) -> Vec<u64> {
+        lock(&self.0).iter().filter(|(_, wait)| wait.link == link).map(|(id, _)| *id).collect()
+    }
     pub fn all(&self) -> Vec<Arc<Waiter>> {
-        lock(&self.0).values().map(|(_, waiter)| waiter.clone()).collect()
+        lock(&self.0).values().map(|wait| wait.waiter.clone()).collect()
     }
 }

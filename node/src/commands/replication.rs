@@ -308,6 +308,7 @@ fn start_sync<E: Env>(cx: &mut HostCx<E>, request: SyncRequest) -> Outcome {
         // Redis says so of pending output; here what waits is input that would be taken for acknowledgements.
         tracing::debug!(client = cx.session.id, "a replica sent more before it got an answer");
     }
+    cx.connection().is_movable_link.set(cx.session.may_move());
     cx.session.is_replica = true;
     *cx.connection().sync.borrow_mut() = Some(request);
     Ok(HostOutcome::Later)

@@ -1,6 +1,6 @@
 //! The primary's side of a replica's link: +CONTINUE, or +FULLRESYNC with a snapshot, then the feed.
 //!
-//! The link lives in the task of the connection that sent PSYNC, on its worker's thread.
+//! The link lives in the task of the connection that sent PSYNC. That moves to the first worker if it can.
 //! Invariant: nothing of a history reaches a replica after that history got another name: the turn is looked at after
 //! the bytes were taken from the feed and before they are sent.
 

@@ -89,6 +89,8 @@ pub struct Routed<E: Env> {
     pub(super) has_watched: Cell<bool>,
     /// It is disconnected as soon as its commands are answered.
     pub is_leaving: Cell<bool>,
+    /// So many bytes had come from it by then. The commands in them still run.
+    pub(crate) leaves_after: Cell<u64>,
     /// Links that it has used, while its user and protocol stay the same.
     pub links: RefCell<Vec<Rc<Link<E>>>>,
     /// Primaries that have its writes, with the beginning of their terms or with `ANY_TERM`.
@@ -377,6 +379,7 @@ impl<E: Env> Default for Routed<E> {
             has_lost_primary: Cell::new(false),
             has_watched: Cell::new(false),
             is_leaving: Cell::new(false),
+            leaves_after: Cell::new(0),
             links: RefCell::default(),
             written: RefCell::default(),
             last_wait: Cell::new(LastWait::None),

@@ -321,7 +321,7 @@ fn new_plan(view: &ClusterView, spec: &Spec, args: Args, refusal: &[u8]) -> Opti
 }
 
 /// Takes the time since `begun` off that for which a command waits.
-fn shorten_wait(spec: &Spec, args: &mut [Vec<u8>], begun: &mut Mono, now: Mono) {
+pub(crate) fn shorten_wait(spec: &Spec, args: &mut [Vec<u8>], begun: &mut Mono, now: Mono) {
     let wait = wait_of(spec, &args.iter().map(Vec::as_slice).collect::<Vec<_>>());
     let Some(wait) = wait.filter(|wait| wait.ms > 0) else { return };
     let passed_ms = now.since(*begun).as_millis() as u64;

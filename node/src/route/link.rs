@@ -172,6 +172,10 @@ impl<E: Env> Link<E> {
     pub fn is_idle(&self) -> bool {
         !self.has_queue() && self.waits.borrow().is_empty()
     }
+    /// Whether the last command under way is a client's own. A task that asks for a client ends its own waits and holds.
+    pub(super) fn has_command_of_client(&self) -> bool {
+        self.unanswered.borrow_mut().last().is_some_and(|sent| sent.answer.asker.is_none())
+    }
     /// Whether a new command would wait for others.
     pub(super) fn has_queue(&self) -> bool {
         !self.unanswered.borrow().is_empty()

@@ -320,7 +320,10 @@ impl<E: Env> Attempt<'_, E> {
     /// Counts the bytes that are copied from each node. True: that is too much, and the slots are on their way to one shard.
     fn waits_for_a_move(&self, bytes: &[(NodeId, usize)], is_large: bool) -> bool {
         let answer = &self.across.answer;
-        if answer.is_read && !answer.connection.session.borrow().is_free() {
+        let session = answer.connection.session.borrow();
+        let may_write =
+            || session.user().is_some_and(|user| user.may_write(&self.worker.shared.engine.table));
+        if !session.is_free() && (answer.is_read || !may_write()) {
             // The user may have no permission to change anything.
             return false;
         }

@@ -13,14 +13,12 @@ use engine::spec::flag;
 use proto::NodeId;
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
 /// Round trips of steps that cost as much as a read at one moment, and as a transaction. Choice: about the exchanges that these take
 /// with three shards.
 const READ_TRIPS: usize = 5;
 const WRITE_TRIPS: usize = 14;
-/// Replies to steps are sent together, up to this size. That saves system calls, and a client that has closed its socket has all its
-/// commands run before a write to it fails.
+/// Replies to steps are sent together, up to this size. That saves system calls.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
 /// The number of a place among a client's answers, behind which those replies wait.
 const CORK: u64 = u64::MAX;
@@ -152,8 +150,7 @@ impl<E: Env> Connection<E> {
         (!pipeline.is_in_steps() || self.output_bytes() > GATHERED_BYTES_MAX) && self.uncork()
     }
 
-    /// For each round of background work: replies do not wait long for a later step. True: the caller wakes the connection, which
-    /// then sees whether its client has hung up. A write to such a client would end its pipeline.
+    /// For each round of background work: replies do not wait long for a later step. True: the caller wakes the connection.
     pub(crate) fn uncork_if_slow(&self) -> bool {
         let Some(pipeline) =
             self.routing().map(|routed| &routed.pipeline).filter(|pipeline| pipeline.is_corked.get())
@@ -161,7 +158,7 @@ impl<E: Env> Connection<E> {
             return false;
         };
         let was_slow = !self.is_ready() && pipeline.is_slow.replace(true);
-        if was_slow && !self.client.has_hung_up.load(Ordering::Relaxed) || self.phase() == Phase::Closing {
+        if was_slow || self.phase() == Phase::Closing {
             self.uncork();
         }
         true

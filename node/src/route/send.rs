@@ -161,7 +161,9 @@ impl<E: Env> Worker<E> {
         self.end_shared_waits(connection);
         let links = self.router.links.of_client(connection.id);
         let answer = self.new_answer(connection, 0, To::Watched);
-        for link in links.iter().filter(|link| link.key.client == connection.id && !link.is_idle()) {
+        for link in
+            links.iter().filter(|link| link.key.client == connection.id && link.has_command_of_client())
+        {
             match link.is_of_older_node() {
                 true => link.close(End::Unknown),
                 false => self.release(&answer, link),

@@ -183,6 +183,10 @@ pub struct Connection<E: Env> {
     apart: RefCell<Option<Waker>>,
     /// PSYNC or SYNC was sent: the connection becomes a replica's link.
     pub sync: RefCell<Option<crate::replica::state::SyncRequest>>,
+    /// When it began its last wait with a timeout.
+    pub(super) blocked_at: Cell<proto::Mono>,
+    /// Its session could move to another worker when it asked for the stream.
+    pub(crate) is_movable_link: Cell<bool>,
     /// SCRIPT DEBUG was sent: the next EVAL is debugged.
     pub debug_mode: Cell<Option<super::lua_debugger::Mode>>,
     /// It came: the connection is the session's.
@@ -243,6 +247,8 @@ impl<E: Env> Connection<E> {
             waker,
             apart: RefCell::new(None),
             sync: RefCell::new(None),
+            blocked_at: Cell::default(),
+            is_movable_link: Cell::new(false),
             debug_mode: Cell::new(None),
             debugged: RefCell::new(None),
             left_waiting: RefCell::new(None),
@@ -360,9 +366,15 @@ impl<E: Env> Connection<E> {
             && self.client.door == Door::Node
             && self.session.borrow().may_move_with_subscriptions()
     }
+    /// The same for a replica whose request for the stream was taken from [`Connection::sync`].
+    pub(super) fn is_link_at_rest(&self) -> bool {
+        self.is_movable_link.get() && self.has_nothing_in_progress()
+    }
     fn is_between_commands(&self) -> bool {
-        let is_silent = self.phase.get() == Phase::Ready
-            && self.input.borrow().is_empty()
+        self.phase.get() == Phase::Ready && self.has_nothing_in_progress()
+    }
+    fn has_nothing_in_progress(&self) -> bool {
+        let is_silent = self.input.borrow().is_empty()
             && self.partial.borrow().is_none()
             && !self.has_deferred.get()
             && !self.has_output();
@@ -468,7 +480,11 @@ impl<E: Env> Connection<E> {
                         Poll::Pending => return Poll::Pending,
                         Poll::Ready(true) => {}
                         // Who will send no more still gets its reply, and those of the commands that wait.
-                        Poll::Ready(false) if self.awaits_reply() && !self.has_failed.get() => {
+                        Poll::Ready(false)
+                            if self.awaits_reply()
+                                && (!self.has_failed.get()
+                                    || self.is_client_of_router() && self.input_bytes() > 0) =>
+                        {
                             self.client.has_hung_up.store(true, Ordering::Relaxed);
                             return Poll::Pending;
                         }
@@ -665,6 +681,17 @@ impl<E: Env> Connection<E> {
                 Poll::Ready(false)
             }
         }
+    }
+
+    /// Reads what the socket has, to be run behind the commands that were read before.
+    pub(super) fn read_arrived(&self, worker: &Rc<Worker<E>>) {
+        let (cx, mut copied) = (&mut Context::from_waker(&self.waker), 0);
+        let may_read = !matches!(self.phase.get(), Phase::Closing | Phase::Closed);
+        while may_read
+            && copied < OWN_READ_BYTES
+            && self.read_aside(cx, worker, &mut copied) == Poll::Ready(true)
+        {}
+        self.wake();
     }
 
     /// The next part of what came while it waited, where what came before holds no complete command. Returns its bytes.
@@ -876,11 +903,26 @@ impl<E: Env> Connection<E> {
                 Poll::Pending => break,
                 Poll::Ready(Ok(0)) => return Err(std::io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(n)) => sent += n,
-                Poll::Ready(Err(e)) => return Err(e),
+                Poll::Ready(Err(error)) => return self.drop_replies(error).map(|()| bytes.len()),
             }
         }
         self.client.count_output(sent);
         Ok(sent)
+    }
+
+    /// After a write has failed. One server runs all that it has read before it writes, while a router answers in between. So its client
+    /// stays, without replies, until the rest of its commands have run.
+    #[cold]
+    fn drop_replies(&self, error: std::io::Error) -> std::io::Result<()> {
+        if !self.is_client_of_router() {
+            return Err(error);
+        }
+        self.client.has_hung_up.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+    /// As [`Connection::is_routed`], while the session may be borrowed.
+    fn is_client_of_router(&self) -> bool {
+        self.routed.is_some() && !self.client.has(crate::client::registry::state::HOP)
     }
 
     /// As [`Connection::write`], of pieces that follow each other.
@@ -889,10 +931,15 @@ impl<E: Env> Connection<E> {
         let mut sent = 0;
         IoSlice::advance_slices(&mut pieces, 0); // skips those that are empty
         while pieces.len() > 1 {
-            match E::poll_write_pieces(&mut self.stream.borrow_mut(), &mut cx, pieces)? {
+            match E::poll_write_pieces(&mut self.stream.borrow_mut(), &mut cx, pieces) {
                 Poll::Pending => return Ok(sent),
-                Poll::Ready(0) => return Err(std::io::ErrorKind::WriteZero.into()),
-                Poll::Ready(n) => {
+                Poll::Ready(Err(error)) => {
+                    return self
+                        .drop_replies(error)
+                        .map(|()| sent + pieces.iter().map(|piece| piece.len()).sum::<usize>());
+                }
+                Poll::Ready(Ok(0)) => return Err(std::io::ErrorKind::WriteZero.into()),
+                Poll::Ready(Ok(n)) => {
                     sent += n;
                     self.client.count_output(n);
                     IoSlice::advance_slices(&mut pieces, n);

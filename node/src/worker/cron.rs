@@ -146,7 +146,12 @@ impl<E: Env> Worker<E> {
                 session.is_subscribed() || session.is_replica || session.face == Face::Hop
             };
             let is_waiting = connection.phase() != Phase::Ready;
-            if !is_waiting && connection.routed.as_ref().is_some_and(|routed| routed.is_leaving.get()) {
+            let is_leaving = connection.routed.as_ref().is_some_and(|routed| routed.is_leaving.get());
+            if is_leaving
+                && !is_waiting
+                && !connection.has_deferred.get()
+                && !connection.routed().is_awaiting()
+            {
                 connection.close(true);
             }
             if !is_waiting && has_abandoned_hold(&connection, now.mono) {

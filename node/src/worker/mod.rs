@@ -337,7 +337,7 @@ impl<E: Env> Worker<E> {
             if let Some(connection) = connection
                 && connection.poll(self).is_ready()
             {
-                self.part_with(&connection);
+                self.part_with(connection);
             }
         }
         called.clear();
@@ -345,14 +345,18 @@ impl<E: Env> Worker<E> {
     }
 
     /// A connection has ended, or is more than commands and replies from now on.
-    fn part_with(self: &Rc<Self>, connection: &Rc<Connection<E>>) {
+    fn part_with(self: &Rc<Self>, connection: Rc<Connection<E>>) {
         let (debugged, sync) = (connection.debugged.take(), connection.sync.take());
         if connection.is_closed() || debugged.is_none() && sync.is_none() {
-            return self.forget(connection);
+            return self.forget(&connection);
+        }
+        if sync.is_some() && self.should_move_link(&connection) {
+            *proto::lock(&connection.client.moving_sync) = sync;
+            return self.give_away(connection, 0);
         }
         // Its first poll is yet to come, and looks at everything.
         connection.set_apart(Some(Waker::noop().clone()));
-        let (worker, connection) = (self.clone(), connection.clone());
+        let worker = self.clone();
         spawn_local(async move {
             let task = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
             connection.set_apart(Some(task));
@@ -458,12 +462,18 @@ impl<E: Env> Worker<E> {
     }
 
     /// Does what one is told of a client.
-    fn heed(&self, connection: &Rc<Connection<E>>, note: ClientMessage) {
+    fn heed(self: &Rc<Self>, connection: &Rc<Connection<E>>, note: ClientMessage) {
         match note {
             ClientMessage::Reply { bytes, written } => self.answer(connection, bytes, written),
             ClientMessage::Retry => self.run_again(connection),
             ClientMessage::Push(message) => self.push_to(connection, [&message].into_iter(), &mut Vec::new()),
-            ClientMessage::Kill { is_soft } => connection.close(is_soft),
+            ClientMessage::Kill { is_soft } => {
+                if is_soft && connection.client.waits_away.load(Ordering::Relaxed) {
+                    // The connection would stay until it has the reply.
+                    self.unblock_away(connection, false);
+                }
+                connection.close(is_soft);
+            }
             ClientMessage::Unblock { is_error, count } => self.unblock(connection, is_error, count),
             ClientMessage::Demoted => self.end_demoted(connection),
             ClientMessage::LostPrimary => self.lose_primary(connection),

@@ -6,7 +6,7 @@
 
 use super::Worker;
 use super::active_workers::Spent;
-use super::connection::Connection;
+use super::connection::{Connection, Phase};
 use super::low_load::{self, LowLoad};
 use crate::client::inbox::{ClientMessage, Moved, WorkerMessage};
 use crate::client::registry::Client;
@@ -119,12 +119,22 @@ impl<E: Env> Worker<E> {
         for connection in connections {
             let Some(to) = self.above_share() else { return };
             if connection.is_at_rest() && connection.client.owner() == self.index && !is_in_use(&connection) {
-                self.shared.load[self.index].fetch_sub(1, Ordering::Relaxed);
-                self.shared.load[to].fetch_add(1, Ordering::Relaxed);
-                connection.client.owner.store(to, Ordering::Relaxed);
-                self.hand_over(connection, to);
+                self.give_away(connection, to);
             }
         }
+    }
+
+    /// Links to replicas belong to the first worker. Under a low load it has the clients too, so an acknowledgement wakes no other.
+    pub(super) fn should_move_link(&self, connection: &Rc<Connection<E>>) -> bool {
+        self.index != 0 && connection.is_link_at_rest() && !is_in_use(connection)
+    }
+
+    /// Makes one of this worker's own connections that of another worker.
+    pub(super) fn give_away(&self, connection: Rc<Connection<E>>, to: usize) {
+        self.shared.load[self.index].fetch_sub(1, Ordering::Relaxed);
+        self.shared.load[to].fetch_add(1, Ordering::Relaxed);
+        connection.client.owner.store(to, Ordering::Relaxed);
+        self.hand_over(connection, to);
     }
 
     /// Who should have one of this worker's connections. A small difference is left: they come and go.
@@ -167,6 +177,10 @@ impl<E: Env> Worker<E> {
                 let connection = self.attach(client, session, stream);
                 if let Some(subscriptions) = lock(&connection.client.moving_subscriptions).take() {
                     connection.subscriptions.replace(*subscriptions);
+                }
+                if let Some(request) = lock(&connection.client.moving_sync).take() {
+                    connection.sync.replace(Some(request));
+                    connection.set_phase(Phase::Waiting);
                 }
                 past.into_iter().for_each(|past| connection.routed().go_on_from(past));
                 if connection.client.is_killed() {

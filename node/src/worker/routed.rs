@@ -8,6 +8,7 @@ use super::{Core, Worker};
 use crate::client::pubsub::{Space, is_about_events};
 use crate::client::registry::Door;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::route::answer::{Seen, To};
 use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
 use crate::route::hold::{self, home, moves_by_keys};
@@ -98,7 +99,7 @@ impl<E: Env> Worker<E> {
         let is_strict = self.is_strict();
         while at < end && self.has_current_user(connection) && connection.is_ready() {
             let routed = connection.routed();
-            if routed.is_leaving.get() {
+            if routed.is_leaving.get() && !runs_before_leaving(connection, &batch.items[at..end]) {
                 self.leave_when_answered(connection);
                 break;
             }
@@ -303,7 +304,7 @@ impl<E: Env> Worker<E> {
 
     /// This node was a primary, and is a replica now. Sentinel disconnects the clients of such a server, so that they ask for the new
     /// one. Other clients stay, and read from the new primary. So does a tool that changes roles.
-    pub(super) fn lose_primary(&self, connection: &Rc<Connection<E>>) {
+    pub(super) fn lose_primary(self: &Rc<Self>, connection: &Rc<Connection<E>>) {
         let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else {
             return connection.client.is_leaving.store(false, Ordering::Relaxed);
         };
@@ -313,12 +314,19 @@ impl<E: Env> Worker<E> {
         let is_leaving =
             is_application && !connection.client.is_listener() && self.shared.has_sentinels(&view);
         connection.client.is_leaving.store(is_leaving, Ordering::Relaxed);
-        if is_leaving {
-            routed.is_leaving.set(true);
+        if !is_leaving || routed.is_leaving.replace(true) {
+            return;
+        }
+        routed.leaves_after.set(u64::MAX);
+        // Reading needs the batch, which may be running.
+        let (worker, connection) = (self.clone(), connection.clone());
+        spawn_local(async move {
+            connection.read_arrived(&worker);
+            connection.routed().leaves_after.set(connection.client.bytes_in());
             if connection.phase() == Phase::Ready && !connection.has_deferred.get() {
                 connection.close(true);
             }
-        }
+        });
     }
 
     fn leave_when_answered(&self, connection: &Rc<Connection<E>>) {
@@ -534,6 +542,16 @@ impl<E: Env> Worker<E> {
             connection.send(format!("-{error}\r\n").as_bytes(), 0, self.released());
         }
     }
+}
+
+/// Whether the first of these commands runs although its client is to be disconnected. A client repeats all of a pipeline that is cut,
+/// so what had been received runs, unless it may block.
+#[cold]
+fn runs_before_leaving<E: Env>(connection: &Connection<E>, items: &[Item]) -> bool {
+    let unrun_bytes =
+        connection.input_bytes() + items.iter().map(|item| item.raw.len as usize).sum::<usize>();
+    connection.client.bytes_in().saturating_sub(unrun_bytes as u64) < connection.routed().leaves_after.get()
+        && !items[0].spec.is_some_and(|spec| spec.has(flag::BLOCKING))
 }
 
 /// A transaction runs where its keys are, and where its client watches some.

@@ -49,7 +49,7 @@ impl<E: Env> Worker<E> {
         session.next_shared_wait = Some(id + 1);
         out.raw(format!(">1\r\n:{id}\r\n").as_bytes());
         shared.counters.blocked.fetch_add(1, Ordering::Relaxed);
-        shared.clients.shared_waits.add(self.index, waiter.clone());
+        shared.clients.shared_waits.add(self.index, link.id, waiter.clone());
         let timer = (!timeout.is_zero()).then(|| {
             spawn_local(async move {
                 tokio::time::sleep(timeout).await;

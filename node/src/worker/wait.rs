@@ -21,6 +21,7 @@ impl<E: Env> Worker<E> {
     pub(super) fn block(&self, connection: &Rc<Connection<E>>, waiter: Arc<engine::keys::waiters::Waiter>) {
         self.shared.counters.blocked.fetch_add(1, Ordering::Relaxed);
         if waiter.timeout_ms > 0 {
+            connection.blocked_at.set(self.shared.env.now().mono);
             let sleep = tokio::time::sleep(Duration::from_millis(waiter.timeout_ms));
             *connection.deadline.borrow_mut() = Some(Box::pin(sleep));
         }
@@ -84,7 +85,13 @@ impl<E: Env> Worker<E> {
     /// As [`Worker::run_again`], for a wait that was claimed.
     fn resubmit(&self, connection: &Rc<Connection<E>>, waiter: &Arc<engine::keys::waiters::Waiter>) {
         self.end_wait(waiter);
-        self.run_first(connection, waiter.args());
+        let mut args = waiter.args().to_vec();
+        // Another node's router takes the time off by itself.
+        if !waiter.runs_again && !connection.session.borrow().marks_refusals {
+            let (mut begun, now) = (connection.blocked_at.get(), self.shared.env.now().mono);
+            crate::route::hold::shorten_wait(waiter.spec, &mut args, &mut begun, now);
+        }
+        self.run_first(connection, &args);
     }
 
     fn run_first(&self, connection: &Rc<Connection<E>>, args: &[Vec<u8>]) {

@@ -73,6 +73,12 @@ impl User {
     pub fn root(&self) -> &Selector {
         &self.selectors[0]
     }
+    /// Whether it may run any command that changes keys.
+    #[doc(hidden)]
+    pub fn may_write(&self, table: &crate::Table) -> bool {
+        let allows = |id| self.selectors.iter().any(|selector| selector.allows(id));
+        table.specs().iter().any(|spec| spec.is_write() && !spec.command.keys.is_empty() && allows(spec.id))
+    }
     /// Selectors beside the root.
     pub fn more_selectors(&self) -> &[Selector] {
         &self.selectors[1..]

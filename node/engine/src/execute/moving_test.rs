@@ -1,5 +1,6 @@
 //! Commands at a node of a cluster, above all on slots that are on their way from one primary to another.
 
+use super::session::Face;
 use crate::keys::SLOT_COPIED;
 use crate::settings::EvictionPolicy;
 use crate::testing::Runner;
@@ -79,6 +80,43 @@ fn a_script_may_make_a_key_again_that_it_has_deleted_in_a_slot_that_moves_by_key
 }
 
 #[test]
+fn no_undeclared_key_is_taken_for_missing_in_a_slot_that_moves_by_keys() {
+    let mut r = Runner::hot();
+    r.run("RPUSH {bank}names alice");
+    set_owners(&mut r, &["bank"], None);
+    let hint =
+        SlotHint { slot: Slot::of_key(b"bank"), from: OTHER, to: ME, is_importing: true, is_migrating: true };
+    Arc::get_mut(r.cluster.as_mut().unwrap()).unwrap().hints.push(hint);
+    let mut run = |face, line: &str| {
+        let mut client = Session::new(2);
+        (client.face, client.is_asking) = (face, true);
+        r.run_as(&mut client, line)
+    };
+    let undeclared = r#"EVAL "return redis.call('incr', ARGV[1])" 1 {bank}names {bank}bob"#;
+    assert!(run(Face::Cluster, undeclared).contains("non local key"));
+    assert!(run(Face::OneServer, undeclared).starts_with("-TRYAGAIN "));
+    assert!(run(Face::OneServer, "SORT {bank}names ALPHA GET {bank}*").starts_with("-TRYAGAIN "));
+    assert_eq!(run(Face::OneServer, r#"EVAL "return redis.call('incr', KEYS[1])" 1 {bank}carol"#), ":1\r\n");
+}
+
+#[test]
+fn a_watch_is_broken_when_its_slot_has_been_away() {
+    let mut r = Runner::hot();
+    for (version, foreign) in (1..).zip([&[][..], &["a"], &[]]) {
+        let before = r.cluster.take();
+        set_owners(&mut r, foreign, None);
+        let mut view = Arc::into_inner(r.cluster.take().unwrap()).unwrap();
+        view.epoch = Epoch(version);
+        r.cluster = Some(Arc::new(view.after(before.as_deref())));
+        if version == 1 {
+            r.run("WATCH a");
+        }
+    }
+    assert_eq!(r.all(&["MULTI", "SET a 1", "EXEC"]), "*-1\r\n");
+    assert_eq!(r.all(&["WATCH a", "MULTI", "SET a 1", "EXEC"]), "*1\r\n+OK\r\n");
+}
+
+#[test]
 fn no_key_is_made_in_another_database_of_a_slot_that_moves_by_keys() {
     let mut r = Runner::hot();
     r.run("SET k 1");
@@ -100,7 +138,7 @@ fn a_waiter_is_asked_again_when_one_of_its_slots_has_left_or_is_copied() {
     ];
     for change in changes {
         let (mut r, mut waiter) = (Runner::hot(), Session::new(2));
-        waiter.face = super::session::Face::Hop;
+        waiter.face = Face::Hop;
         set_owners(&mut r, &[], None);
         assert_eq!(r.run_as(&mut waiter, "BLMOVE jobs working LEFT RIGHT 0"), "blocked");
         change(&mut r);

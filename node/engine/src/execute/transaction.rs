@@ -12,8 +12,8 @@ use crate::keys::waiters::SlotWaiters;
 use crate::keys::watched::{Presence, Watched};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
 use crate::{Args, Engine, Error, ExecContext};
-use proto::Slot;
 use proto::resp::Reply;
+use proto::{ClusterView, Slot};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -28,9 +28,10 @@ pub(crate) fn no_watches() -> Box<Watches> {
 pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
     let watches = session.watches.get_or_insert_with(no_watches);
     let mut marks = SmallVec::<[_; 4]>::with_capacity(args.len() - 1);
+    let version = keys.cluster.map_or(0, |view| view.epoch.0);
     for key in &args[1..] {
         let Entry::Vacant(place) = watches.keys.entry((session.db, key.to_vec())) else { continue };
-        let watched = Watched::new(&watches.flag, keys.presence(key) == Presence::Expired);
+        let watched = Watched::at_version(&watches.flag, keys.presence(key) == Presence::Expired, version);
         marks.push((Slot::of_key(key), key, watched.clone()));
         const BESIDE: usize = 128; // places in two tables
         watches.bytes += key.len() + BESIDE;
@@ -96,7 +97,14 @@ pub fn is_watch_broken(session: &Session, keys: &mut Keys<'_>) -> bool {
             keys.db = session.db;
             presence == Presence::Expired && !watched.is_expired()
                 || session.face != Face::Cluster && may_be_elsewhere(keys, key, presence)
+                || keys.cluster.is_some_and(|view| was_away(view, key, watched.version))
         })
+}
+
+/// Whether another node may have served the key since this version of the cluster.
+fn was_away(view: &ClusterView, key: &[u8], version: u64) -> bool {
+    let age = view.epoch.0.saturating_sub(version);
+    age > 0 && (age >= ClusterView::VERSIONS_KEPT || view.has_got_after(Slot::of_key(key), version))
 }
 
 /// Whether another shard may have the key by now, where nobody watches it.

@@ -10,11 +10,16 @@ pub struct Watched {
     pub(crate) flag: Arc<AtomicBool>,
     /// The key's time was over when WATCH came, but it was still there. That it vanishes is no change.
     is_expired: AtomicBool,
+    /// Of the cluster, when WATCH came.
+    pub(crate) version: u64,
 }
 
 impl Watched {
     pub fn new(flag: &Arc<AtomicBool>, is_expired: bool) -> Arc<Watched> {
-        Arc::new(Watched { flag: flag.clone(), is_expired: AtomicBool::new(is_expired) })
+        Watched::at_version(flag, is_expired, 0)
+    }
+    pub(crate) fn at_version(flag: &Arc<AtomicBool>, is_expired: bool, version: u64) -> Arc<Watched> {
+        Arc::new(Watched { flag: flag.clone(), is_expired: AtomicBool::new(is_expired), version })
     }
     pub fn is_expired(&self) -> bool {
         self.is_expired.load(Ordering::Acquire)
