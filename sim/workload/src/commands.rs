@@ -171,6 +171,7 @@ pub const LEFT_OUT: [(&[&str], &str); 10] = [
     (
         &[
             "sentinel",
+            "cluster|drained",
             "sync",
             "replicaof",
             "slaveof",
