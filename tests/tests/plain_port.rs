@@ -110,11 +110,11 @@ fn a_client_of_sentinel_is_not_disconnected_in_the_middle_of_a_pipeline() {
     let mut client = nodes[0].client();
     client.ok("SET n 0");
     nodes[0].client().ok("CLIENT PAUSE 600000 WRITE");
-    client.send_raw("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n".repeat(200).as_bytes()).unwrap();
+    client.send_raw("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n".repeat(30_000).as_bytes()).unwrap();
     eventually("it waits", || nodes[0].server.info("blocked_clients") == "1");
     fail_over(&nodes);
     nodes[0].client().ok("CLIENT UNPAUSE");
-    for count in 1..=200 {
+    for count in 1..=30_000 {
         assert_eq!(client.receive_text(), count.to_string());
     }
     assert!(client.receive().is_err());

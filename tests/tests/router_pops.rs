@@ -113,20 +113,23 @@ fn a_pop_needs_no_shard_behind_the_key_that_it_takes_from() {
 }
 
 #[test]
-fn the_blocked_client_of_a_deleted_user_takes_nothing() {
+fn a_blocked_client_takes_nothing_once_its_user_has_lost_the_right() {
     let routers = routers();
-    for node in &routers.nodes {
-        node.client().ok("ACL SETUSER worker on nopass ~a +blpop");
-    }
-    // At the client's node, and at the owner.
-    for (at, deleted_at) in [(0, 0), (1, 2)] {
-        let mut worker = routers.client(at);
-        worker.ok("AUTH worker any");
-        send(&mut worker, "BLPOP a 0;");
-        routers.count_blocked(2, "1");
-        routers.nodes[deleted_at].client().ok("ACL DELUSER worker");
-        assert!(worker.receive().ok().is_none_or(|reply| reply.is_error()));
-        assert_eq!(pipeline(&mut routers.client(2), "RPUSH a job; LPOP a;"), ["1", "job"]);
+    let mut producer = routers.client(2);
+    // At the client's node, at the owner, and where both are one.
+    for (at, changed_at) in [(0, 0), (1, 2), (2, 2)] {
+        for change in ["ACL DELUSER worker", "ACL SETUSER worker resetkeys"].repeat(5) {
+            for node in &routers.nodes {
+                node.client().ok("ACL SETUSER worker on nopass ~a +blpop");
+            }
+            let mut worker = routers.client(at);
+            worker.ok("AUTH worker any");
+            send(&mut worker, "BLPOP a 0;");
+            routers.count_blocked(2, "1");
+            routers.nodes[changed_at].client().ok(change);
+            assert_eq!(pipeline(&mut producer, "RPUSH a job; LPOP a;"), ["1", "job"]);
+            assert!(worker.receive().ok().is_none_or(|reply| reply.is_error()));
+        }
     }
 }
 

@@ -85,3 +85,25 @@ fn publish_at_the_plain_port_counts_the_subscribers_of_replicas() {
         assert_eq!(node.client().run("PUBLISH news 2"), "2");
     }
 }
+
+#[test]
+fn publish_counts_a_subscriber_that_comes_or_goes_meanwhile_if_it_gets_the_message() {
+    let routers = routers();
+    let (mut subscriber, mut publisher) = (listener(routers.client(0), "PING"), routers.client(1));
+    for change in ["SUBSCRIBE news;", "UNSUBSCRIBE news;"].repeat(200) {
+        send(&mut publisher, "PUBLISH other 1; PUBLISH news 1;");
+        send(&mut subscriber, change);
+        let counts = [publisher.receive_text(), publisher.receive_text()];
+        let got = pushes(&mut subscriber).iter().filter(|push| *push == "message news 1").count();
+        assert_eq!(counts, ["0".into(), got.to_string()]);
+    }
+}
+
+#[test]
+fn publish_counts_the_receivers_of_a_long_message_and_does_not_wait_for_a_silent_node() {
+    let routers = routers();
+    let _subscribers = [0, 0, 1, 2].map(|node| listener(routers.client(node), "SUBSCRIBE news"));
+    assert_eq!(routers.client(1).run(&format!("PUBLISH news {}", "x".repeat(200_000))), "4");
+    routers.nodes[2].server.freeze();
+    assert_eq!(routers.client(1).run("PUBLISH news 1"), "3");
+}

@@ -33,6 +33,9 @@ pub enum WorkerMessage<S> {
     FlashFull(u64, tokio::sync::oneshot::Sender<bool>),
     /// Users have changed: a client that waits for what it may not any more is told so.
     UsersChanged,
+    /// The worker drops this when the messages before it have had their effect, also on waits at other nodes.
+    #[doc(hidden)]
+    Barrier(tokio::sync::mpsc::Sender<()>),
     /// Large values that were removed, to be freed between batches.
     Garbage(crate::memory::lazy_free::Garbage),
     /// It is time for background work.

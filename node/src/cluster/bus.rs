@@ -282,7 +282,7 @@ impl<E: Env> Bus<E> {
                     "it has no TLS, and tls-cluster is on here. A node with certificates tries TLS next",
                 );
             }
-            let (before, mut taken) = (count, 0);
+            let (before, mut taken, mut answer) = (count, 0, Vec::new());
             loop {
                 let frame = decode_frame(&self.shared.settings(), &buf[taken..]);
                 let (header, body, used) = match frame {
@@ -304,7 +304,7 @@ impl<E: Env> Bus<E> {
                 (count, taken, stranger) = (count + 1, taken + used, None);
                 self.received.set(self.received.get() + 1);
                 if let Some(messages) = &mut messages {
-                    messages.hear(&self.shared, body).await;
+                    messages.hear(&self.shared, body, count, &mut answer).await;
                     continue;
                 }
                 let inbound = match header.kind {
@@ -330,8 +330,8 @@ impl<E: Env> Bus<E> {
             }
             buf.drain(..taken);
             if count != before {
-                let ack =
-                    tokio::time::timeout(self.silence.get(), writer.write_all(&count.to_le_bytes())).await;
+                answer.extend_from_slice(&count.to_le_bytes());
+                let ack = tokio::time::timeout(self.silence.get(), writer.write_all(&answer)).await;
                 if !matches!(ack, Ok(Ok(()))) {
                     return;
                 }

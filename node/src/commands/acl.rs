@@ -5,12 +5,15 @@ use crate::acl::change;
 use crate::acl::state::Renewed;
 use crate::cluster::decided::sharing::state::Edit;
 use crate::env::Env;
+use crate::env::task::spawn_local;
 use crate::worker::host::{Functions, HostCx};
 use engine::acl::{DEFAULT, Selector, has_spaces};
 use engine::commands::search::check_deleting;
+use engine::execute::session::ReplyMode;
 use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
-use proto::resp::Fields;
+use proto::resp::{Fields, Reply};
+use std::sync::atomic::Ordering;
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -182,8 +185,24 @@ fn set_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return sharing::change(cx, Edit::SetUser);
     }
     change::set(cx.shared(), cx.args[2], &cx.args[3..]).map_err(|text| Error::err(&text))?;
-    cx.out.ok();
-    Ok(renew_own(cx))
+    Ok(end_change(cx, Reply::ok))
+}
+
+/// Answers a change of users. The reply waits until blocked clients that have lost their rights can take no element.
+fn end_change<E: Env>(cx: &mut HostCx<E>, write: impl FnOnce(&mut Reply) + 'static) -> HostOutcome {
+    let outcome = renew_own(cx);
+    let can_wait =
+        matches!(outcome, HostOutcome::Done) && !cx.is_nested() && cx.session.reply_mode == ReplyMode::On;
+    if !can_wait || cx.shared().counters.blocked.load(Ordering::Relaxed) == 0 {
+        write(cx.out);
+        return outcome;
+    }
+    let (barrier, reply) = (cx.shared().barrier(), cx.pending_reply());
+    spawn_local(async move {
+        barrier.await;
+        reply.answer(write);
+    });
+    HostOutcome::Later
 }
 
 /// The commands that follow in the same batch run with the rights of now; there are none for whom the user is gone.
@@ -209,8 +228,7 @@ fn del_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return sharing::change(cx, Edit::DeleteUsers);
     }
     let deleted = names.iter().filter(|name| change::delete(cx.host.shared, name)).count();
-    cx.out.int(deleted as i64);
-    Ok(renew_own(cx))
+    Ok(end_change(cx, move |out| out.int(deleted as i64)))
 }
 
 fn get_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -298,8 +316,7 @@ fn load<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         return sharing::change(cx, Edit::ReplaceUsers(users));
     }
     change::load_file(cx.shared()).map_err(|text| Error::err(&text))?;
-    cx.out.ok();
-    Ok(renew_own(cx))
+    Ok(end_change(cx, Reply::ok))
 }
 
 fn save<E: Env>(cx: &mut HostCx<E>) -> Outcome {

@@ -291,8 +291,8 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     }
     let (channel, message, shared) = (cx.args[1], cx.args[2], cx.host.shared);
     let is_cluster = cx.host.batch_state.settings.is_cluster;
-    if is_cluster && channel.len().max(message.len()) > Outbox::PART_BYTES_MAX {
-        return Err(Error::text("ERR A message in a cluster must be shorter than 4 GiB"));
+    if is_cluster {
+        Outbox::check_size(channel, message)?;
     }
     let outcome =
         if !is_cluster && shared.feed.is_backlog_on() { HostOutcome::Replayed } else { HostOutcome::Done };

@@ -3,12 +3,12 @@
 use super::ask::{error_reply, is_nil};
 use super::catch_up::CaughtUp;
 use super::join::{join, say_if_partial};
+use super::leaving::Leaving;
 use super::link::Link;
 use super::pages::{Next, Page};
 use super::pipeline::Pipeline;
 use crate::client::inbox::Past;
 use crate::env::Env;
-use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::Spec;
@@ -19,7 +19,7 @@ use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 /// Answers that one client may wait for: who sends more has to read first.
 const MISSING_MAX: usize = 1024;
@@ -77,6 +77,8 @@ pub struct Routed<E: Env> {
     pub watching: RefCell<Vec<Rc<Link<E>>>>,
     /// CLIENT UNBLOCK has ended its wait: with an error, or as if its time were up.
     pub unblocked: Cell<Option<bool>>,
+    /// See [`crate::shared::Shared::barrier`]. They are dropped when that wait has ended at the other nodes.
+    pub(crate) barriers: RefCell<Vec<mpsc::Sender<()>>>,
     /// The command that waits for keys of other nodes.
     pub(super) blocked: RefCell<Option<(&'static Spec, Vec<Vec<u8>>)>>,
     /// Tells a task that waits for it of that, or of the client's end.
@@ -89,8 +91,7 @@ pub struct Routed<E: Env> {
     pub(super) has_watched: Cell<bool>,
     /// It is disconnected as soon as its commands are answered.
     pub is_leaving: Cell<bool>,
-    /// So many bytes had come from it by then. The commands in them still run.
-    pub(crate) leaves_after: Cell<u64>,
+    pub(crate) leaving: Cell<Leaving>,
     /// Links that it has used, while its user and protocol stay the same.
     pub links: RefCell<Vec<Rc<Link<E>>>>,
     /// Primaries that have its writes, with the beginning of their terms or with `ANY_TERM`.
@@ -373,13 +374,14 @@ impl<E: Env> Default for Routed<E> {
             is_publishing: Cell::new(false),
             watching: RefCell::default(),
             unblocked: Cell::new(None),
+            barriers: RefCell::default(),
             blocked: RefCell::default(),
             wait_ends: Notify::new(),
             has_used_keys: Cell::new(false),
             has_lost_primary: Cell::new(false),
             has_watched: Cell::new(false),
             is_leaving: Cell::new(false),
-            leaves_after: Cell::new(0),
+            leaving: Cell::default(),
             links: RefCell::default(),
             written: RefCell::default(),
             last_wait: Cell::new(LastWait::None),
@@ -544,17 +546,6 @@ impl<E: Env> Worker<E> {
         }
         if let Some((parts, place)) = &answer.part {
             let Some(whole) = parts.put(*place, reply.into_owned()) else { return };
-            // F21
-            if answer.connection.routed().is_publishing.get()
-                && self.is_strict()
-                && let Some(delivered) = self.shared.control.outbox.delivery()
-            {
-                let worker = self.clone();
-                return drop(spawn_local(async move {
-                    delivered.await;
-                    worker.answer_later(Answer { part: None, ..answer }, &whole);
-                }));
-            }
             reply = whole.into();
         }
         let connection = answer.connection;
@@ -585,6 +576,7 @@ impl<E: Env> Worker<E> {
                 reply = connection.denial_of_wait().map_or(crate::worker::wait::UNBLOCKED.into(), Cow::from);
             }
             routed.blocked.take();
+            routed.barriers.take();
         }
         self.stats().net_out.add(reply.len() as u64);
         connection.fill_with(answer.number, reply.into_owned());

@@ -13,7 +13,7 @@ use engine::execute::away::{Join, is_for_all_nodes, is_of_all_keys};
 use engine::spec::{Group, flag};
 use engine::{Args, Error, Spec};
 use proto::resp::encode_command;
-use proto::view::{Health, NodeView, Role};
+use proto::view::{NodeView, Role};
 use proto::{ClusterView, FeatureLevel};
 use std::rc::Rc;
 
@@ -86,19 +86,16 @@ impl<E: Env> Worker<E> {
             let run = self.clone().run_for_all_keys(raw.to_vec(), how, drops_indexes, answer);
             return drop(spawn_local(run));
         }
-        // Other nodes only count the subscribers: a message reaches them over the bus.
-        let mut other = Vec::new();
-        match how {
-            _ if is_publish(spec) => {
-                encode_command(&[b"CLUSTER", &b"SUBSCRIBERS"[..], b"COUNT", args[1]], &mut other)
-            }
-            Join::DistinctCount => encode_command(&["CLUSTER", "SUBSCRIBERS", "PATTERNS"], &mut other),
-            _ => other.extend_from_slice(raw),
+        if is_publish(spec) {
+            return self.publish(view, spec, args, answer);
         }
-        let own = if is_publish(spec) { raw } else { &other };
+        let mut command = Vec::new();
+        match how {
+            Join::DistinctCount => encode_command(&["CLUSTER", "SUBSCRIBERS", "PATTERNS"], &mut command),
+            _ => command.extend_from_slice(raw),
+        }
         let asked = view.nodes.iter().filter_map(|node| whom(view, spec, node));
-        let bytes_for = |to: To| if to == To::Node(view.myself) { own } else { &other[..] };
-        let asked: Vec<(To, &[u8])> = asked.map(|to| (to, bytes_for(to))).collect();
+        let asked: Vec<(To, &[u8])> = asked.map(|to| (to, &command[..])).collect();
         self.send_to_all(view, &asked, how, super::hold::DOWN, answer);
     }
 
@@ -143,10 +140,6 @@ impl<E: Env> Worker<E> {
 /// Whether a node is asked, and as what.
 fn whom(view: &ClusterView, spec: &Spec, node: &NodeView) -> Option<To> {
     let is_here = node.id == view.myself;
-    if is_publish(spec) && !is_here && node.health != Health::Online {
-        // One node in trouble must not slow all publishers down.
-        return None;
-    }
     if spec.has(flag::PUBSUB) {
         return Some(if is_here { To::Node(node.id) } else { To::Optional(node.id) });
     }

@@ -12,6 +12,7 @@ use proto::resp::encode_command;
 use proto::{NodeId, lock};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Of the messages that wait for one region. Choice: the hard output limit of a subscriber.
 const REGION_BYTES_MAX: usize = 32 << 20;
@@ -38,6 +39,16 @@ impl<E: Env> Shared<E> {
             offer_to_regions(self, channel, text);
         }
         if is_cluster { self.control.outbox.add(space_of(by), channel, text) } else { 0 }
+    }
+
+    /// As [`Shared::forward`] for PUBLISH at a router. The result is how many subscribers of other nodes have got the message.
+    pub(crate) fn forward_counted(
+        &self,
+        channel: &[u8],
+        text: &[u8],
+    ) -> impl Future<Output = usize> + use<E> {
+        offer_to_regions(self, channel, text);
+        self.control.outbox.add_counted(channel, text, Duration::from_millis(self.settings().router_hold_ms))
     }
 
     /// A script or transaction cannot wait for room at other nodes, so later writes do.

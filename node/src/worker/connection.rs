@@ -684,7 +684,7 @@ impl<E: Env> Connection<E> {
     }
 
     /// Reads what the socket has, to be run behind the commands that were read before.
-    pub(super) fn read_arrived(&self, worker: &Rc<Worker<E>>) {
+    pub(crate) fn read_arrived(&self, worker: &Rc<Worker<E>>) {
         let (cx, mut copied) = (&mut Context::from_waker(&self.waker), 0);
         let may_read = !matches!(self.phase.get(), Phase::Closing | Phase::Closed);
         while may_read

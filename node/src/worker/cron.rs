@@ -6,6 +6,7 @@ use super::connection::{Connection, Phase};
 use super::{Core, Worker};
 use crate::env::Env;
 use crate::observe::census::Look;
+use crate::route::leaving::Leaving;
 use crate::shared::batch_state::BatchState;
 use crate::shared::tallies::Tally;
 use engine::execute::admission::{Route, route};
@@ -146,7 +147,10 @@ impl<E: Env> Worker<E> {
                 session.is_subscribed() || session.is_replica || session.face == Face::Hop
             };
             let is_waiting = connection.phase() != Phase::Ready;
-            let is_leaving = connection.routed.as_ref().is_some_and(|routed| routed.is_leaving.get());
+            let is_leaving = connection
+                .routed
+                .as_ref()
+                .is_some_and(|routed| matches!(routed.leaving.get(), Leaving::After(_)));
             if is_leaving
                 && !is_waiting
                 && !connection.has_deferred.get()

@@ -446,6 +446,14 @@ impl<E: Env> Worker<E> {
             WorkerMessage::ValuesUsed(client, trip) => self.end_trip(client, trip),
             WorkerMessage::FlashFull(bytes, answer) => _ = answer.send(self.evict_from_flash(bytes)),
             WorkerMessage::UsersChanged => self.recheck_waiting(),
+            WorkerMessage::Barrier(token) => {
+                for routed in self.connections.borrow().values().filter_map(|connection| connection.routing())
+                {
+                    if routed.unblocked.get().is_some() {
+                        routed.barriers.borrow_mut().push(token.clone());
+                    }
+                }
+            }
             WorkerMessage::Garbage(garbage) => self.freeing.borrow_mut().take(garbage),
             WorkerMessage::Cron => {
                 self.inbox.cron_begins();

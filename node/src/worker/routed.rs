@@ -8,7 +8,6 @@ use super::{Core, Worker};
 use crate::client::pubsub::{Space, is_about_events};
 use crate::client::registry::Door;
 use crate::env::Env;
-use crate::env::task::spawn_local;
 use crate::route::answer::{Seen, To};
 use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
 use crate::route::hold::{self, home, moves_by_keys};
@@ -99,9 +98,11 @@ impl<E: Env> Worker<E> {
         let is_strict = self.is_strict();
         while at < end && self.has_current_user(connection) && connection.is_ready() {
             let routed = connection.routed();
-            if routed.is_leaving.get() && !runs_before_leaving(connection, &batch.items[at..end]) {
-                self.leave_when_answered(connection);
-                break;
+            if routed.is_leaving.get() {
+                let unrun_bytes = batch.items[at..end].iter().map(|item| item.raw.len as usize).sum();
+                if !self.runs_before_leaving(connection, batch.items[at].spec, unrun_bytes) {
+                    break;
+                }
             }
             let way = self.way(batch, &batch.items[at], connection, batch_state, view);
             // While the client does not read, one answer at a time comes, which can be dropped and asked for again.
@@ -300,40 +301,6 @@ impl<E: Env> Worker<E> {
             && connection.session.borrow().is_authenticated()
             && args[1..].iter().any(|name| is_about_events(space, name))
             && !self.shared.state.hearing.ask(self.shared.env.now().mono)
-    }
-
-    /// This node was a primary, and is a replica now. Sentinel disconnects the clients of such a server, so that they ask for the new
-    /// one. Other clients stay, and read from the new primary. So does a tool that changes roles.
-    pub(super) fn lose_primary(self: &Rc<Self>, connection: &Rc<Connection<E>>) {
-        let Some(view) = self.shared.view.load_full().filter(|_| connection.is_routed()) else {
-            return connection.client.is_leaving.store(false, Ordering::Relaxed);
-        };
-        let routed = connection.routed();
-        routed.has_lost_primary.set(true);
-        let is_application = routed.has_used_keys.get() || connection.session.borrow().is_subscribed();
-        let is_leaving =
-            is_application && !connection.client.is_listener() && self.shared.has_sentinels(&view);
-        connection.client.is_leaving.store(is_leaving, Ordering::Relaxed);
-        if !is_leaving || routed.is_leaving.replace(true) {
-            return;
-        }
-        routed.leaves_after.set(u64::MAX);
-        // Reading needs the batch, which may be running.
-        let (worker, connection) = (self.clone(), connection.clone());
-        spawn_local(async move {
-            connection.read_arrived(&worker);
-            connection.routed().leaves_after.set(connection.client.bytes_in());
-            if connection.phase() == Phase::Ready && !connection.has_deferred.get() {
-                connection.close(true);
-            }
-        });
-    }
-
-    fn leave_when_answered(&self, connection: &Rc<Connection<E>>) {
-        match connection.routed().is_awaiting() {
-            true => self.await_answers(connection, false),
-            false => connection.close(true),
-        }
     }
 
     /// Takes up changes of the client's user, by whose rights its commands are judged before they leave. False: the user is gone.
@@ -542,16 +509,6 @@ impl<E: Env> Worker<E> {
             connection.send(format!("-{error}\r\n").as_bytes(), 0, self.released());
         }
     }
-}
-
-/// Whether the first of these commands runs although its client is to be disconnected. A client repeats all of a pipeline that is cut,
-/// so what had been received runs, unless it may block.
-#[cold]
-fn runs_before_leaving<E: Env>(connection: &Connection<E>, items: &[Item]) -> bool {
-    let unrun_bytes =
-        connection.input_bytes() + items.iter().map(|item| item.raw.len as usize).sum::<usize>();
-    connection.client.bytes_in().saturating_sub(unrun_bytes as u64) < connection.routed().leaves_after.get()
-        && !items[0].spec.is_some_and(|spec| spec.has(flag::BLOCKING))
 }
 
 /// A transaction runs where its keys are, and where its client watches some.

@@ -309,7 +309,7 @@ impl<E: Env> Driver<E> {
                 std::str::from_utf8(line).into_iter().for_each(|line| self.tell(line.to_string()))
             }
             // An older node sends its messages beside its packets.
-            _ => receive::deliver(&self.shared, body),
+            _ => _ = receive::deliver(&self.shared, body),
         }
     }
 

@@ -3,18 +3,19 @@
 //! A node that cannot be reached, or acknowledges nothing for the silence of the bus, is down. Nobody waits for it. It still gets
 //! its messages if it is back within the node timeout and they fit the backlog. Otherwise it is told of the loss (M3).
 
-use super::frames::Hello;
+use super::frames::{Hello, Report};
 use super::send::{Peer, Sender};
-use super::state::{BACKLOG_BYTES_MAX, DELIVERY_MAX};
+use super::state::{BACKLOG_BYTES_MAX, Counts, DELIVERY_MAX};
 use crate::env::Env;
 use proto::Mono;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -29,6 +30,7 @@ pub(super) struct Frame {
     pub made: Mono,
     /// The bytes of all batches before its own.
     pub position: u64,
+    pub counts: Option<Arc<Counts>>,
 }
 
 #[derive(Default)]
@@ -165,7 +167,7 @@ impl Link {
         let (reader, writer) = tokio::io::split(stream);
         tokio::select! {
             biased;
-            _ = self.read_acks(sender, reader, next) => {}
+            _ = self.read_acks(sender, BufReader::new(reader), next) => {}
             _ = self.write_frames(sender, writer, next, is_plain) => {}
             () = self.until_silent(sender) => {}
         }
@@ -209,12 +211,27 @@ impl Link {
         start: u64,
     ) -> io::Result<()> {
         loop {
-            let end = start.saturating_add(reader.read_u64_le().await?.saturating_sub(1));
+            let number = reader.read_u64_le().await?;
+            if Report::begins_with(number) {
+                self.note_report(Report::decode(number, reader.read_u64_le().await?), start);
+                continue;
+            }
+            let end = start.saturating_add(number.saturating_sub(1));
             let mut queue = self.queue.borrow_mut();
             while queue.first < end.min(queue.unwritten) && queue.pop().is_some() {}
             drop(queue);
             self.progress.set(sender.now());
             sender.note_links(0);
+        }
+    }
+
+    fn note_report(&self, report: Report, start: u64) {
+        let queue = self.queue.borrow();
+        let place = start.saturating_add(report.frame).checked_sub(queue.first + 2);
+        if let Some(Frame { counts: Some(counts), .. }) =
+            place.and_then(|place| queue.frames.get(place as usize))
+        {
+            counts.add(report.place, report.subscribers);
         }
     }
 

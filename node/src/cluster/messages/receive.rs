@@ -1,6 +1,6 @@
 //! Messages of other nodes, on their way to this node's subscribers.
 
-use super::frames::{Hello, Piece, messages};
+use super::frames::{Hello, Piece, Report, messages};
 use super::state::{FRAME_BYTES, QUIET};
 use crate::env::Env;
 use crate::env::task::spawn_local;
@@ -133,8 +133,15 @@ impl Senders {
 }
 
 impl Incoming {
-    /// Delivers the next frame, unless an earlier connection has brought it.
-    pub async fn hear<E: Env>(&mut self, shared: &Arc<Shared<E>>, body: &[u8]) {
+    /// Delivers the next frame, unless an earlier connection has brought it. `frame`: its number on this connection. Reports for the
+    /// sender are added to `out`.
+    pub async fn hear<E: Env>(
+        &mut self,
+        shared: &Arc<Shared<E>>,
+        body: &[u8],
+        frame: u64,
+        out: &mut Vec<u8>,
+    ) {
         let mut known = self.origin.position.lock().await;
         let is_due = (known.run, known.next) == (self.run, self.next);
         self.next = self.next.wrapping_add(1);
@@ -143,11 +150,16 @@ impl Incoming {
         }
         known.next = self.next;
         let piece = Piece::decode(body);
-        self.origin.is_publishing.set(piece != Piece { begins: true, ends: true, bytes: QUIET });
+        self.origin.is_publishing.set(!(piece.begins && piece.ends && piece.bytes == QUIET));
+        let mut report = |place: usize, subscribers: usize| {
+            if piece.is_counted && subscribers > 0 {
+                Report { frame, place: place as u32, subscribers: subscribers as u32 }.encode(out);
+            }
+        };
         if piece.begins && piece.ends && piece.bytes.len() <= FRAME_BYTES {
-            for (count, message) in (1..).zip(messages(piece.bytes)) {
-                shared.pass_on(message.space, message.channel, message.text);
-                if count % MESSAGES_AT_ONCE == 0 {
+            for (place, message) in messages(piece.bytes).enumerate() {
+                report(place, shared.pass_on(message.space, message.channel, message.text));
+                if (place + 1) % MESSAGES_AT_ONCE == 0 {
                     tokio::task::yield_now().await;
                 }
             }
@@ -159,14 +171,12 @@ impl Incoming {
         }
         if piece.ends {
             let (whole, node) = (std::mem::take(&mut known.begun), shared.clone());
-            shared.env.blocking(move || deliver(&node, &whole)).await;
+            report(0, shared.env.blocking(move || deliver(&node, &whole)).await);
         }
     }
 }
 
-/// Hands encoded messages to this node's subscribers.
-pub(in crate::cluster) fn deliver<E: Env>(shared: &Shared<E>, bytes: &[u8]) {
-    for message in messages(bytes) {
-        shared.pass_on(message.space, message.channel, message.text);
-    }
+/// Hands encoded messages to this node's subscribers. Returns how many have got one.
+pub(in crate::cluster) fn deliver<E: Env>(shared: &Shared<E>, bytes: &[u8]) -> usize {
+    messages(bytes).map(|message| shared.pass_on(message.space, message.channel, message.text)).sum()
 }

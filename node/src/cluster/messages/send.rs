@@ -2,7 +2,7 @@
 
 use super::frames::{Piece, messages};
 use super::link::{Frame, Link};
-use super::state::{Batch, FRAME_BYTES, Outbox};
+use super::state::{Batch, Counts, DELIVERY_MAX, FRAME_BYTES, Outbox};
 use crate::cluster::bus::Bus;
 use crate::env::Env;
 use crate::env::task::spawn_local;
@@ -95,8 +95,15 @@ impl<E: Env> Sender<E> {
 
     async fn run(self: Rc<Self>) {
         loop {
-            if tokio::time::timeout(QUIET_AFTER, self.outbox().bell.notified()).await.is_err() {
-                self.outbox().say_quiet();
+            // Publishers wait for the delivery, but not for a node that has fallen silent.
+            let is_awaited = !self.outbox().is_delivered();
+            let patience = if is_awaited { DELIVERY_MAX / 4 } else { QUIET_AFTER };
+            if tokio::time::timeout(patience, self.outbox().bell.notified()).await.is_err() {
+                if is_awaited {
+                    self.note_links(0);
+                } else {
+                    self.outbox().say_quiet();
+                }
             }
             for batch in self.outbox().take() {
                 self.send(&batch).await;
@@ -117,11 +124,13 @@ impl<E: Env> Sender<E> {
         };
         let last = (batch.bytes.len() - 1) / FRAME_BYTES;
         for (at, bytes) in batch.bytes.chunks(FRAME_BYTES).enumerate().filter(|_| !new.is_empty()) {
-            let piece = Piece { begins: at == 0, ends: at == last, bytes };
+            let piece =
+                Piece { begins: at == 0, ends: at == last, is_counted: batch.counts.is_some(), bytes };
             self.push(
                 &new,
                 &piece.encode(),
                 (batch.count > 0).then_some(if piece.ends { batch.count } else { 0 }),
+                batch.counts.clone(),
             );
             // The control loop runs on this thread.
             tokio::task::yield_now().await;
@@ -131,7 +140,7 @@ impl<E: Env> Sender<E> {
         }
         for message in messages(&batch.bytes) {
             if message.encoded.len() <= FRAME_BODY_BYTES_MAX {
-                self.push(&old, message.encoded, Some(1));
+                self.push(&old, message.encoded, Some(1), None);
             } else {
                 tracing::warn!(
                     bytes = message.encoded.len(),
@@ -143,12 +152,13 @@ impl<E: Env> Sender<E> {
         tokio::task::yield_now().await;
     }
 
-    fn push(&self, links: &[Rc<Link>], body: &[u8], messages: Option<u64>) {
+    fn push(&self, links: &[Rc<Link>], body: &[u8], messages: Option<u64>, counts: Option<Arc<Counts>>) {
         let frame = Frame {
             bytes: self.frame(body),
             messages,
             made: self.now(),
             position: self.outbox().sent_bytes(),
+            counts,
         };
         self.bus.sent.update(|sent| sent + links.len() as u64);
         links.iter().for_each(|link| link.push(self, frame.clone()));

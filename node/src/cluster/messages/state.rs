@@ -1,8 +1,9 @@
 //! Messages that this node's clients have published, until they are on the links to other nodes.
 
 use crate::client::pubsub::Space;
+use engine::Error;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -12,8 +13,8 @@ pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
 pub(super) const FRAME_BYTES: usize = 64 << 10;
 /// In the place of messages: the sender has published nothing else. A node that does not know it passes over it, as over a damaged message.
 pub(super) const QUIET: &[u8] = &[255];
-/// Nobody waits for the delivery to a node that has acknowledged nothing for so long. Choice: as for the count of its subscribers.
-pub(super) const DELIVERY_MAX: Duration = Duration::from_millis(500);
+/// Nobody waits for the delivery to a node that has acknowledged nothing for so long. Choice: below the timeouts of clients.
+pub(crate) const DELIVERY_MAX: Duration = Duration::from_millis(500);
 
 /// See the module's head.
 #[derive(Default)]
@@ -51,6 +52,21 @@ pub(super) struct Batch {
     /// Of each: its [`Space`], then channel and text, both behind their lengths.
     pub bytes: Vec<u8>,
     pub count: u64,
+    /// There are some if a publisher waits for one of them.
+    pub counts: Option<Arc<Counts>>,
+}
+
+/// For each message of a batch, how many subscribers of other nodes have got it so far.
+#[derive(Default)]
+pub(super) struct Counts(Mutex<Vec<usize>>);
+
+impl Counts {
+    /// Reports about messages that nobody waits for are dropped.
+    pub fn add(&self, place: u32, subscribers: u32) {
+        if let Some(count) = proto::lock(&self.0).get_mut(place as usize) {
+            *count += subscribers as usize;
+        }
+    }
 }
 
 impl Waiting {
@@ -61,7 +77,12 @@ impl Waiting {
 
 impl Outbox {
     /// The length of a channel or a text takes four bytes.
-    pub const PART_BYTES_MAX: usize = u32::MAX as usize;
+    pub fn check_size(channel: &[u8], message: &[u8]) -> Result<(), Error> {
+        if channel.len().max(message.len()) > u32::MAX as usize {
+            return Err(Error::text("ERR A message in a cluster must be shorter than 4 GiB"));
+        }
+        Ok(())
+    }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
@@ -69,6 +90,39 @@ impl Outbox {
 
     /// Adds a message. Returns how many bytes the slowest node is behind.
     pub fn add(&self, space: Space, channel: &[u8], message: &[u8]) -> usize {
+        self.add_with(space, channel, message, |_| ()).0
+    }
+
+    /// Adds a message of PUBLISH. The result is how many subscribers have got it at the nodes that answer within `patience`.
+    pub fn add_counted(
+        &self,
+        channel: &[u8],
+        message: &[u8],
+        patience: Duration,
+    ) -> impl Future<Output = usize> + use<> {
+        let (_, (counts, place)) = self.add_with(Space::Channel, channel, message, |batch| {
+            let counts = batch.counts.get_or_insert_default().clone();
+            proto::lock(&counts.0).resize(batch.count as usize, 0);
+            (counts, batch.count as usize - 1)
+        });
+        let delivery = self.delivery(patience);
+        async move {
+            if let Some(delivery) = delivery {
+                delivery.await;
+            }
+            proto::lock(&counts.0)[place]
+        }
+    }
+
+    /// `then` gets the batch that ends with the message.
+    #[inline]
+    fn add_with<T>(
+        &self,
+        space: Space,
+        channel: &[u8],
+        message: &[u8],
+        then: impl FnOnce(&mut Batch) -> T,
+    ) -> (usize, T) {
         let (is_sharded, len) = (space == Space::Sharded, 9 + channel.len() + message.len());
         let mut waiting = self.lock();
         let is_first = waiting.batches.is_empty();
@@ -76,7 +130,12 @@ impl Outbox {
             batch.count > 0 && batch.is_sharded == is_sharded && batch.bytes.len() + len <= FRAME_BYTES
         };
         if !waiting.batches.last().is_some_and(has_room) {
-            waiting.batches.push(Batch { is_sharded, bytes: Vec::with_capacity(len), count: 0 });
+            waiting.batches.push(Batch {
+                is_sharded,
+                bytes: Vec::with_capacity(len),
+                count: 0,
+                counts: None,
+            });
         }
         let batch = waiting.batches.last_mut().expect("just seen");
         batch.bytes.push(space as u8);
@@ -85,6 +144,7 @@ impl Outbox {
             batch.bytes.extend_from_slice(part);
         }
         batch.count += 1;
+        let result = then(batch);
         waiting.is_publishing = true;
         waiting.unsent_bytes += len;
         let backlog = waiting.backlog();
@@ -92,14 +152,14 @@ impl Outbox {
         if is_first {
             self.bell.notify_one();
         }
-        backlog
+        (backlog, result)
     }
 
     /// Tells the other nodes, behind all messages, that the end of this one would cost them none (M4).
     pub fn say_quiet(&self) {
         let mut waiting = self.lock();
         if std::mem::take(&mut waiting.is_publishing) {
-            waiting.batches.push(Batch { is_sharded: false, bytes: QUIET.into(), count: 0 });
+            waiting.batches.push(Batch { is_sharded: false, bytes: QUIET.into(), count: 0, counts: None });
             waiting.unsent_bytes += QUIET.len();
             self.bell.notify_one();
         }
@@ -126,14 +186,20 @@ impl Outbox {
     }
 
     /// Ends when the nodes that answer have handed all messages so far to their subscribers. `None`: they have.
-    pub fn delivery(&self) -> Option<impl Future<Output = ()> + use<>> {
+    pub fn delivery(&self, patience: Duration) -> Option<impl Future<Output = ()> + use<>> {
         let waiting = self.lock();
         let (end, mut delivered) =
             (waiting.sent_bytes + waiting.unsent_bytes as u64, self.delivered.subscribe());
         let is_behind = *delivered.borrow() < end;
         is_behind.then_some(async move {
-            _ = tokio::time::timeout(DELIVERY_MAX, delivered.wait_for(|bytes| *bytes >= end)).await;
+            _ = tokio::time::timeout(patience, delivered.wait_for(|bytes| *bytes >= end)).await;
         })
+    }
+
+    /// All that has gone to the links has reached the nodes that answer.
+    pub(super) fn is_delivered(&self) -> bool {
+        let delivered = *self.delivered.borrow();
+        delivered >= self.sent_bytes()
     }
 
     pub(super) fn sent_bytes(&self) -> u64 {

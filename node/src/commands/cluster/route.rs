@@ -1,6 +1,7 @@
 //! What the router of another node sends. After CLUSTER ROUTE the connection carries the commands of its clients.
 
 use super::{Outcome, view};
+use crate::cluster::messages::state::DELIVERY_MAX;
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::worker::host::HostCx;
@@ -60,11 +61,18 @@ pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
             cx.out.ok();
         }
         [b"SENT"] => {
-            cx.host.client.as_router.get_or_init(|| cx.shared().state.hearing.routers.clone());
-            if let Some(delivered) = cx.shared().control.outbox.delivery().filter(|_| !cx.is_nested()) {
+            let shared = cx.shared().clone();
+            let is_first = cx.host.client.as_router.set(shared.state.hearing.routers.clone()).is_ok();
+            if !cx.is_nested() && (is_first || !shared.control.outbox.is_empty()) {
                 let reply = cx.pending_reply();
                 spawn_local(async move {
-                    delivered.await;
+                    if is_first {
+                        // Another worker may be about to publish a message whose count leaves out this router.
+                        shared.barrier().await;
+                    }
+                    if let Some(delivered) = shared.control.outbox.delivery(DELIVERY_MAX) {
+                        delivered.await;
+                    }
                     reply.answer(|out| out.ok());
                 });
                 return Ok(HostOutcome::Later);
