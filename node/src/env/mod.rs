@@ -27,7 +27,7 @@ use crate::config::bytes::to_path;
 use crate::tls::{Acceptor, Connector, Stamp, Tls, TlsSettings};
 use bytes::BufMut;
 use proto::{Mono, Now, WallMs};
-use shared_stream::{SharedStream, SharedTcp};
+use shared_stream::{SharedStream, SharedTcp, SharedTls};
 use socket::{Listener, Socket, Stream};
 use std::ffi::{OsStr, OsString};
 use std::future::Future;
@@ -550,12 +550,13 @@ impl Env for Real {
     }
 
     fn share(&self, stream: Stream) -> Result<Box<dyn SharedStream>, Stream> {
-        if let Stream::Tcp(tcp) = &stream
-            && let Ok(socket) = second_name(tcp)
-        {
-            return Ok(Box::new(SharedTcp::new(socket)));
+        match stream {
+            Stream::Tcp(ref tcp) if let Ok(socket) = second_name(tcp) => Ok(Box::new(SharedTcp::new(socket))),
+            Stream::Tls(tls) if let Ok(socket) = second_name(tls.tcp()) => {
+                Ok(Box::new(SharedTls::new(socket, tls.into_connection())))
+            }
+            stream => Err(stream),
         }
-        Err(stream)
     }
 
     fn load_tls(&self, settings: &TlsSettings) -> Result<Tls, String> {

@@ -8,11 +8,12 @@
 //! Invariant: no worker waits for the disk but in the write itself.
 
 use super::aof_times::{Clock, Times};
-use proto::Offset;
+use proto::{Offset, lock};
 use replication::feed::{Reader, Wake};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::time::Duration;
 use storage::disk::DiskFile;
 use tokio::sync::Notify;
 
@@ -36,6 +37,17 @@ pub struct LogTail {
     pub(super) is_write_awaited: AtomicBool,
     /// For the log's task: there is something to do.
     pub(super) bell: Notify,
+    /// With `appendfsync always` a thread that has synced waits for the next write, and is rung in the place of the log's task.
+    syncer: Mutex<Syncer>,
+    syncer_bell: Condvar,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Syncer {
+    #[default]
+    Absent,
+    Listening,
+    Rung,
 }
 
 struct Open {
@@ -161,7 +173,30 @@ impl LogTail {
     }
     /// Something stands in the feed that no worker will write.
     pub fn ring(&self) {
-        self.bell.notify_one();
+        let mut syncer = lock(&self.syncer);
+        if *syncer == Syncer::Absent {
+            drop(syncer);
+            self.bell.notify_one();
+        } else if std::mem::replace(&mut *syncer, Syncer::Rung) == Syncer::Listening {
+            drop(syncer);
+            self.syncer_bell.notify_one();
+        }
+    }
+
+    /// Calls `sync` now, and again whenever there is more to write, until it returns false or nothing comes for `patience`.
+    pub(super) fn sync_repeatedly(&self, patience: Duration, mut sync: impl FnMut() -> bool) {
+        *lock(&self.syncer) = Syncer::Listening;
+        while sync() {
+            let is_waiting = |syncer: &mut Syncer| *syncer == Syncer::Listening;
+            let waited = self.syncer_bell.wait_timeout_while(lock(&self.syncer), patience, is_waiting);
+            let (mut syncer, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            if std::mem::replace(&mut *syncer, Syncer::Listening) != Syncer::Rung {
+                break;
+            }
+        }
+        if std::mem::take(&mut *lock(&self.syncer)) == Syncer::Rung {
+            self.bell.notify_one();
+        }
     }
 }
 
@@ -195,5 +230,32 @@ impl Open {
         self.times = times;
         self.reader.advance(Offset(end));
         Ok(end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn a_ring_reaches_the_thread_that_syncs_or_else_the_task() {
+        let (tail, mut syncs) = (LogTail::default(), 0);
+        let is_task_rung = || tail.bell.notified().now_or_never().is_some();
+        tail.sync_repeatedly(Duration::ZERO, || {
+            syncs += 1;
+            if syncs < 3 {
+                tail.ring();
+            }
+            true
+        });
+        assert_eq!((syncs, is_task_rung()), (3, false));
+        tail.sync_repeatedly(Duration::ZERO, || {
+            tail.ring();
+            false
+        });
+        assert!(is_task_rung(), "the thread has ended without that write");
+        tail.ring();
+        assert!(is_task_rung());
     }
 }

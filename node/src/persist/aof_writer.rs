@@ -1,13 +1,14 @@
 //! The task of the append-only log: it writes what no worker has written, syncs, changes files, and ends the log.
 //!
 //! With `appendfsync always` it writes what has come in one go, syncs it at once and then lets the replies of all those
-//! writes leave: group commit. Else workers write (see [`super::aof_tail`]), and this task does so only while they may not. A
+//! writes leave: group commit ([`super::aof_sync`]). Else workers write (see [`super::aof_tail`]), and this task does so only while they may not. A
 //! rewrite tells it the offset at which the next increment begins.
 //!
 //! Invariant: a file of which a sync failed is not written to again; the log ends, and begins again with a new base.
 //! Invariant: `log_synced` never runs ahead of what is durable, nor `log_taken` of what the kernel has.
 
 use super::aof_files::LogFiles;
+use super::aof_sync::{sync_writes, tell_synced};
 use super::aof_tail::{LogTail, Trouble};
 use super::thin_base::NewBase;
 use crate::config::Fsync;
@@ -29,7 +30,7 @@ use tokio::sync::{mpsc, oneshot};
 /// Bytes that may wait for the disk before writes wait.
 const BEHIND_BYTES_MAX: u64 = 64 << 20;
 /// How often is looked while the disk is busy.
-const LOOK: Duration = Duration::from_millis(2);
+const LOOK: Duration = Duration::from_millis(10);
 /// `appendfsync everysec`, and how often a failed write is tried again.
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -277,8 +278,11 @@ impl<E: Env> Log<E> {
             return Ok(false);
         }
         let is_always = self.policy() == Fsync::Always;
+        let is_awaited = is_always && self.is_complete.get() && self.failed_at.is_none();
         let shared = self.shared.clone();
-        match self.blocking(move || shared.persist.tail.write(is_always)).await {
+        let write =
+            move || if is_awaited { sync_writes(&shared) } else { shared.persist.tail.write(is_always) };
+        match self.blocking(write).await {
             Ok(taken) => {
                 let taken = taken.expect("a log that runs has a file");
                 if self.failed_at.take().is_some() {
@@ -351,13 +355,10 @@ impl<E: Env> Log<E> {
 
     /// Says how far the log is durable, and lets the replies go that waited for it.
     fn open_gate(&self) {
-        self.shared.state.log_synced.store(self.synced, Ordering::Release);
-        self.shared.replication.log_synced.notify_one();
-        self.shared.hold_for_log(self.failed_at.is_none());
+        tell_synced(&self.shared, self.synced, self.failed_at.is_none());
         if self.policy() == Fsync::Always {
             crate::replica::confirm::confirm(&self.shared, None);
         }
-        crate::replica::log_was_synced(&self.shared);
     }
 
     async fn sync_if_due(&mut self) -> io::Result<()> {
@@ -565,6 +566,6 @@ impl LogTail {
             }
             None => {}
         }
-        self.bell.notify_one();
+        self.ring();
     }
 }

@@ -3,6 +3,7 @@
 
 mod aof_files;
 mod aof_rewrite;
+mod aof_sync;
 mod aof_tail;
 mod aof_times;
 mod aof_writer;

@@ -3,6 +3,7 @@
 //! Invariant: the control loop takes the [`super::state::SteadySet`] back before it changes the set or the term. Replies are released
 //! under the same lock, so none is by a set that was taken back.
 
+use crate::config::Durability;
 use crate::env::Env;
 use crate::shared::Shared;
 use crate::shared::held_replies::reply_condition;
@@ -13,6 +14,13 @@ use std::sync::atomic::Ordering;
 pub(crate) fn confirm<E: Env>(shared: &Shared<E>, link: Option<u64>) {
     if release(shared, link).is_none() {
         shared.replication.acknowledged.notify_one();
+    }
+}
+
+/// This node's disk has more. With synchronous replication a replica says so at once; otherwise its link does, if the primary has asked.
+pub(crate) fn tell_primary_of_sync<E: Env>(shared: &Shared<E>) {
+    if shared.settings().durability == Durability::Async || !super::inlet::acknowledge(shared) {
+        shared.replication.log_synced.notify_one();
     }
 }
 

@@ -1,7 +1,7 @@
 //! A replica's connection to its primary while the stream runs. The stream thread reads a write, applies it and acknowledges it, so no
 //! other thread wakes for it. While that thread is busy, the link's task reads ahead and sends signs of life ([`super::link`]).
 //!
-//! A connection with TLS, or of a simulation, cannot be shared. The link's task then does all reading and acknowledging.
+//! A connection of a simulation cannot be shared. The link's task then does all reading and acknowledging.
 //!
 //! Invariant: bytes are read and queued under one lock, so they keep their order.
 //! Invariant: no acknowledgement covers what this node has written after the end of the link.

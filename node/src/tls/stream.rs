@@ -12,6 +12,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, Connection, ServerConnection};
 use std::future::poll_fn;
 use std::io::{self, BufRead, Read, Write};
+use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -28,7 +29,7 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// See the module's head.
 pub struct TlsStream {
     tcp: TcpStream,
-    tls: Connection,
+    tls: Held,
     /// Plaintext of the present write that is encrypted, but not sent yet.
     accepted: usize,
     /// The end of the handshake's time; gone with the handshake.
@@ -36,6 +37,22 @@ pub struct TlsStream {
     /// For the log; `None` on connections of our own, whose errors are told by who opened them.
     complaints: Option<(Arc<Complaints>, String)>,
     has_failed: bool,
+}
+
+/// It is there until [`TlsStream::into_connection`].
+struct Held(Option<Connection>);
+
+impl Deref for Held {
+    type Target = Connection;
+    fn deref(&self) -> &Connection {
+        self.0.as_ref().expect("the stream has ended")
+    }
+}
+
+impl DerefMut for Held {
+    fn deref_mut(&mut self) -> &mut Connection {
+        self.0.as_mut().expect("the stream has ended")
+    }
 }
 
 impl TlsStream {
@@ -61,11 +78,16 @@ impl TlsStream {
         // What is taken at a time is bounded here, not there.
         tls.set_buffer_limit(None);
         let deadline = Some(Box::pin(tokio::time::sleep(HANDSHAKE)));
-        TlsStream { tcp, tls, accepted: 0, deadline, complaints, has_failed: false }
+        TlsStream { tcp, tls: Held(Some(tls)), accepted: 0, deadline, complaints, has_failed: false }
     }
 
     pub fn tcp(&self) -> &TcpStream {
         &self.tcp
+    }
+
+    /// For who goes on with a copy of the socket, after the handshake and between two writes.
+    pub(crate) fn into_connection(mut self) -> Connection {
+        self.tls.0.take().expect("the stream has ended")
     }
 
     /// Finishes the handshake. True: the peer has shown a certificate, which is trusted.
@@ -220,7 +242,7 @@ impl TlsStream {
 impl Drop for TlsStream {
     /// Says that this is the end, if the socket takes it at once.
     fn drop(&mut self) {
-        if self.has_failed || self.deadline.is_some() {
+        if self.has_failed || self.deadline.is_some() || self.tls.0.is_none() {
             return;
         }
         self.tls.send_close_notify();
