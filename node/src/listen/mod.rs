@@ -397,7 +397,7 @@ async fn accept<E: Env>(shared: Arc<Shared<E>>, listener: E::Listener, kind: Kin
                     crate::upstream::take(&shared, socket, peer, own);
                     continue;
                 }
-                let index = shared.least_loaded();
+                let index = shared.worker_for_new_client(kind.is_tls(&shared.settings()));
                 shared.load[index].fetch_add(1, Ordering::Relaxed);
                 let door = kind.door(shared.settings().is_port_plain);
                 shared.inboxes[index].post(WorkerMessage::Socket(socket, peer, own, door));

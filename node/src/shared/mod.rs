@@ -343,6 +343,18 @@ impl<E: Env> Shared<E> {
         let load = |i: &usize| self.load[*i].load(Ordering::Relaxed);
         (0..self.active_workers.active()).min_by_key(load).expect("at least one worker")
     }
+    /// Under a low load that is the first worker, which is awake. It passes on the clients that stay, so it takes none that cannot move.
+    pub(crate) fn worker_for_new_client(&self, is_tls: bool) -> usize {
+        /// Choice: more than a program has that connects for each job, and less than a benchmark opens at once.
+        const ABOVE_SHARE_MAX: usize = 8;
+        let (least, load) = (self.least_loaded(), |index: usize| self.load[index].load(Ordering::Relaxed));
+        let is_first_better = self.active_workers.low_load.is_low()
+            && !is_tls
+            && !self.tracking.is_on()
+            && self.inboxes[0].is_empty()
+            && load(0) < load(least) + ABOVE_SHARE_MAX;
+        if is_first_better { 0 } else { least }
+    }
     /// The inbox of the worker that serves a client.
     pub fn inbox_of(&self, client: &Client) -> &Arc<WorkerInbox<E::Socket>> {
         &self.inboxes[client.worker()]

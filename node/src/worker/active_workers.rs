@@ -3,7 +3,7 @@
 //! Where each has a core to itself, all do. Where others want the cores as well, such as the clients on the same machine, workers
 //! queue for a processor although fewer of them could do the work; and whoever waits for one that stands in the queue waits
 //! longer than if another had served him. So Shoal uses fewer: as many go on serving as the work needs, and the others hand them
-//! their connections. After some time all try again. On two cores this saves a fifth of the time per command with 16 in a pipeline.
+//! their connections. All serve again when these have too much to do, or have not queued for some time.
 
 use super::low_load::LowLoad;
 use crossbeam::utils::CachePadded;
@@ -27,10 +27,8 @@ const SATURATED: u64 = 99;
 const SURE: u32 = 2;
 /// The same for those that have too much to do. A short while is no proof: who is given a core to himself may well use it.
 const TOO_LONG: u32 = 10;
-/// Periods for which workers are gathered before all try again.
+/// Periods without queueing after which all try again.
 const GATHERED: u32 = 50;
-/// Periods for which they are not gathered after it did not help.
-const NOT_AGAIN: u32 = 100;
 
 /// Time that a worker's thread has had a processor, and for which it has queued for one, in us.
 #[derive(Clone, Copy, Default)]
@@ -96,7 +94,7 @@ struct Judge {
     queued: u32,
     /// Rises in each period in which the active workers were saturated, and falls in any other.
     saturated: u32,
-    /// Periods until they may be gathered, or for which they are.
+    /// Periods until all try again.
     left: u32,
 }
 
@@ -119,23 +117,19 @@ impl Judge {
         // One period below it is no proof of the opposite: the machine's host may have taken the processor.
         let is_saturated = (ran + waited) * 100 >= took_us * active as u64 * SATURATED;
         self.saturated = if is_saturated { self.saturated + 1 } else { self.saturated.saturating_sub(1) };
-        self.left = self.left.saturating_sub(1);
-        if active == all {
-            let needed = (ran * 100).div_ceil(took_us * FULL).max(1) as usize;
-            if self.queued < SURE || needed >= all || self.left > 0 {
-                return all;
-            }
-            (self.queued, self.saturated, self.left) = (0, 0, GATHERED);
-            return needed;
+        self.left = if has_queued { GATHERED } else { self.left.saturating_sub(1) };
+        let needed = (ran * 100).div_ceil(took_us * FULL).max(1) as usize;
+        let next = if self.queued >= SURE && needed < active {
+            needed
+        } else if self.saturated >= TOO_LONG || self.left == 0 {
+            all
+        } else {
+            active
+        };
+        if next != active {
+            (self.queued, self.saturated) = (0, 0);
         }
-        // In the first period some connections were not here yet.
-        let is_of_no_use = self.queued > SURE;
-        if !is_of_no_use && self.saturated < TOO_LONG && self.left > 0 {
-            return active;
-        }
-        (self.queued, self.saturated) = (0, 0);
-        self.left = if is_of_no_use { NOT_AGAIN } else { 0 };
-        all
+        next
     }
 }
 
@@ -201,12 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn who_gathered_for_nothing_lets_it_be_for_a_while() {
-        // Others take the cores from however few there are.
-        let mut machine = Machine::new(4);
-        assert_eq!(machine.periods(2, 60, 30), [4, 1]);
-        assert_eq!(machine.periods(NOT_AGAIN as usize, 40, 40), [1, 4]);
-        assert_eq!(machine.periods(4, 60, 30), [4, 1]);
+    fn workers_stay_gathered_while_others_want_the_cores() {
+        let mut machine = Machine::new(16);
+        assert_eq!(machine.periods(2, 130, 300), [16, 2]);
+        assert_eq!(machine.periods(2 * GATHERED as usize, 50, 30), [2, 1]);
     }
 
     #[test]
