@@ -82,6 +82,8 @@ pub use crate::shared::batch_state::BatchState as Setting;
 /// A reply that is looked at before it is sent: shorter ones are within every limit that makes sense. Redis's buffer of a
 /// client that is not counted.
 pub(crate) const LONG_REPLY_BYTES: usize = 16 * 1024;
+/// After a batch of so many commands, other clients have hardly waited. Choice: what a library sends to add a job.
+const SHORT_BATCH: usize = 16;
 /// Between two looks at whether a pause has ended.
 const PAUSE_ROUND: Duration = Duration::from_millis(10);
 
@@ -130,6 +132,8 @@ pub struct Worker<E: Env> {
     trips: RefCell<cold_values::Trips>,
     /// When the parked ones run their commands again.
     retry: RefCell<Retry>,
+    /// See [`Worker::keep_timer_before`].
+    first_timer: RefCell<Option<Pin<Box<tokio::time::Sleep>>>>,
     /// What came for clients that are on their way here from another worker.
     early: RefCell<Vec<(u64, ClientMessage)>>,
     /// Waiters whose wait is over and that stand beside slots yet.
@@ -207,6 +211,7 @@ impl<E: Env> Worker<E> {
             set_aside: Box::default(),
             trips: RefCell::default(),
             retry: RefCell::default(),
+            first_timer: RefCell::default(),
             early: RefCell::default(),
             left_waiters: RefCell::default(),
             shared_waits: RefCell::default(),
@@ -241,6 +246,11 @@ impl<E: Env> Worker<E> {
         }
         loop {
             self.turn();
+            if !self.inbox.is_empty() && !self.is_stopped.get() && (1..=SHORT_BATCH).contains(&self.ran.get())
+            {
+                // It has served a blocked client or a subscriber, whose reply leaves without another look at the sockets.
+                self.turn();
+            }
             if self.is_stopped.get() {
                 break;
             }

@@ -51,8 +51,10 @@ impl<E: Env> Worker<E> {
         shared.counters.blocked.fetch_add(1, Ordering::Relaxed);
         shared.clients.shared_waits.add(self.index, link.id, waiter.clone());
         let timer = (!timeout.is_zero()).then(|| {
+            let sleep = tokio::time::sleep(timeout);
+            self.keep_timer_before(sleep.deadline());
             spawn_local(async move {
-                tokio::time::sleep(timeout).await;
+                sleep.await;
                 shared.claim_shared_wait(id, TIME_UP);
             })
         });

@@ -12,7 +12,9 @@ use proto::resp::Reply;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Waker};
 use std::time::Duration;
+use tokio::time::Instant;
 
 pub(crate) const UNBLOCKED: &[u8] = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
 pub(crate) const FAREWELL: &str = "TRYAGAIN This node is shutting down";
@@ -23,9 +25,19 @@ impl<E: Env> Worker<E> {
         if waiter.timeout_ms > 0 {
             connection.blocked_at.set(self.shared.env.now().mono);
             let sleep = tokio::time::sleep(Duration::from_millis(waiter.timeout_ms));
+            self.keep_timer_before(sleep.deadline());
             *connection.deadline.borrow_mut() = Some(Box::pin(sleep));
         }
         connection.block(waiter);
+    }
+
+    /// tokio interrupts its own event loop for a timer that ends before all others. That would cost each blocking pop two system calls.
+    pub(super) fn keep_timer_before(&self, deadline: Instant) {
+        let mut first = self.first_timer.borrow_mut();
+        if first.as_ref().is_none_or(|timer| timer.is_elapsed() || timer.deadline() > deadline) {
+            let timer = first.insert(Box::pin(tokio::time::sleep_until(deadline)));
+            _ = timer.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        }
     }
 
     /// A waiting connection's reply has come.
