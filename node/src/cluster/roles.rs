@@ -4,10 +4,12 @@ use super::in_sync::InSync;
 use crate::env::Env;
 use crate::replica;
 use crate::shared::Shared;
+use futures_util::FutureExt;
 use gossip::topology::Shard;
 use gossip::{Core, Event, Topology};
 use proto::{Epoch, Mono, NodeId, Now, Offset, ShardId, Slot, SlotRange};
 use std::cell::RefCell;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,6 +32,25 @@ struct Draining {
     /// No worker is any more in the middle of what waits now.
     is_quiet: bool,
     ticket: Ticket,
+    /// The end of the stream when it became quiet. Replies wait for nothing behind it.
+    replies_until: u64,
+    /// Ends when the workers have seen that all replies are released.
+    replies_sent: Option<Pin<Box<dyn Future<Output = ()>>>>,
+}
+
+impl Draining {
+    /// D29: the end of the term would disconnect clients whose replies wait for a slower replica, and a pop would lose its element.
+    fn has_answered<E: Env>(&mut self, shared: &Shared<E>) -> bool {
+        let state = &shared.state;
+        // Below `min-in-sync` those clients are disconnected already.
+        if !state.is_read_gated.load(Ordering::Acquire) || state.is_short_of_copies.load(Ordering::Relaxed) {
+            return true;
+        }
+        if state.is_gated.load(Ordering::Acquire) && shared.released().end < self.replies_until {
+            return false;
+        }
+        self.replies_sent.get_or_insert_with(|| Box::pin(shared.barrier())).now_or_never().is_some()
+    }
 }
 
 /// See the module's head.
@@ -215,7 +236,11 @@ impl<E: Env> Roles<E> {
                 self.hold_data(self.hand_over_patience());
                 self.become_quiet();
             }
-            if self.draining.take_if(|draining| draining.is_quiet).is_none() {
+            if self
+                .draining
+                .take_if(|draining| draining.is_quiet && draining.has_answered(&self.shared))
+                .is_none()
+            {
                 return Vec::new();
             }
             return vec![Event::Drained { to, generation: proto::Generation(generation) }];
@@ -232,8 +257,15 @@ impl<E: Env> Roles<E> {
     /// Stops writes until a replica has everything.
     pub fn drain(&mut self, to: Option<NodeId>, now: Mono) {
         self.shared.state.is_paused.store(true, Ordering::SeqCst);
-        self.draining =
-            Some(Draining { to, began: now, is_matched: false, is_quiet: false, ticket: Ticket::default() });
+        self.draining = Some(Draining {
+            to,
+            began: now,
+            is_matched: false,
+            is_quiet: false,
+            ticket: Ticket::default(),
+            replies_until: 0,
+            replies_sent: None,
+        });
         self.become_quiet();
     }
 
@@ -281,6 +313,7 @@ impl<E: Env> Roles<E> {
         let Some(draining) = self.draining.as_mut().filter(|draining| !draining.is_quiet) else { return };
         let Some(closed) = keyspace.close_in_turn(&mut draining.ticket) else { return };
         (draining.is_quiet, draining.ticket) = (!keyspace.holds().is_any(), Ticket::default());
+        draining.replies_until = self.shared.feed.end().0;
         drop(closed);
         if draining.is_quiet {
             replica::ask_for_last_acks(&self.shared);
