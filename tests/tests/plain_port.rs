@@ -119,3 +119,46 @@ fn a_client_of_sentinel_is_not_disconnected_in_the_middle_of_a_pipeline() {
     }
     assert!(client.receive().is_err());
 }
+
+#[test]
+fn a_client_of_sentinel_that_sends_on_still_gets_its_last_replies() {
+    let nodes = shard();
+    nodes[0].client().ok(&format!("CONFIG SET sentinel-port {}", tests::server::free_port()));
+    let mut client = nodes[0].client();
+    client.ok("SETRANGE long 300000 x");
+    client.send_raw(b"GET long\r\nINCR n\r\n").unwrap();
+    eventually("it has run", || nodes[1].server.run("GET n") == "1");
+    fail_over(&nodes);
+    eventually("it is disconnected", || nodes[0].server.run("CLUSTER DRAINED") == "1");
+    client.send(&["INCR", "n"]).unwrap();
+    assert!(client.receive().is_ok());
+    assert_eq!(client.receive_text(), "1");
+    assert!(client.receive().is_err());
+}
+
+#[test]
+fn a_planned_failover_answers_the_clients_that_wait_for_a_slow_replica() {
+    let args = ["--port-face", "plain", "--cluster-node-timeout", "10000", "--durability", "in-sync"];
+    let nodes = Cluster::new().replicas(2).args(&args).start();
+    eventually("all are in sync", || nodes[0].server.info("in_sync_copies") == "3");
+    let (mut worker, mut producer) = (nodes[0].client(), nodes[0].client());
+    worker.send(&["BRPOP", "jobs", "0"]).unwrap();
+    eventually("it waits", || nodes[0].server.info("blocked_clients") == "1");
+    nodes[2].server.freeze();
+    producer.send_raw(b"LPUSH jobs job\r\nSET pushed 1\r\n").unwrap();
+    eventually("one replica has it", || nodes[1].client().text("INFO keyspace").contains("keys=1"));
+    fail_over(&nodes);
+    assert_eq!([worker.receive_text(), producer.receive_text()], ["jobs job", "1"]);
+}
+
+#[test]
+fn the_message_of_a_forwarded_script_comes_before_the_next_of_its_client() {
+    let nodes = shard();
+    let (mut subscriber, mut publisher) = (nodes[2].client(), nodes[1].client());
+    subscriber.ok("SUBSCRIBE news");
+    for _ in 0..100 {
+        publisher.send_raw(b"EVAL \"redis.call('PUBLISH','news',1)\" 1 k\r\nPUBLISH news 2\r\n").unwrap();
+        assert_eq!([(); 2].map(|()| publisher.receive_text()), ["(nil)", "1"]);
+        assert_eq!([(); 2].map(|()| subscriber.receive_text()), ["message news 1", "message news 2"]);
+    }
+}

@@ -163,3 +163,35 @@ fn unblocking_a_client_leaves_the_transaction_of_its_command_alone() {
     owner.run("CLIENT UNPAUSE");
     assert_eq!(worker.receive_text(), "(nil)");
 }
+
+#[test]
+fn a_transaction_that_takes_a_right_away_pushes_nothing_to_that_user() {
+    let routers = routers();
+    let mut operator = routers.client(2);
+    routers.client(0).ok("ACL SETUSER worker on nopass ~a +blpop");
+    for at in [0, 2] {
+        operator.ok("ACL SETUSER worker on nopass ~a +blpop");
+        let mut worker = routers.client(at);
+        worker.ok("AUTH worker any");
+        send(&mut worker, "BLPOP a 0;");
+        routers.count_blocked(2, "1");
+        pipeline(&mut operator, "MULTI; ACL SETUSER worker resetkeys; RPUSH a secret; EXEC;");
+        assert!(worker.receive_text().contains("NOPERM"));
+        assert_eq!(operator.run("LPOP a"), "secret");
+    }
+}
+
+#[test]
+fn a_user_that_is_switched_off_keeps_its_connections() {
+    let routers = routers();
+    let set = |rules: &str| {
+        for node in &routers.nodes {
+            node.client().ok(&format!("ACL SETUSER worker {rules}"));
+        }
+    };
+    set("on nopass ~* +@all");
+    let mut worker = routers.client(0);
+    worker.ok("AUTH worker any");
+    set("off");
+    assert_eq!(pipeline(&mut worker, "RPUSH a job; MSET b 1 c 2; BLPOP d a 0;"), ["1", "OK", "a job"]);
+}

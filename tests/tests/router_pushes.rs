@@ -59,6 +59,14 @@ fn a_subscriber_hears_its_own_script_before_its_next_reply() {
 }
 
 #[test]
+fn a_subscriber_hears_its_own_message_before_its_next_reply() {
+    let routers = routers();
+    let mut subscriber = listener(routers.client(0), "SUBSCRIBE news");
+    send(&mut subscriber, "PUBLISH news a; PUBLISH news b;");
+    assert_eq!([(); 4].map(|()| subscriber.receive_text()), ["1", "message news a", "1", "message news b"]);
+}
+
+#[test]
 fn publishers_at_several_nodes_are_heard_in_their_order() {
     let routers = routers();
     let mut subscriber = listener(routers.client(0), "SUBSCRIBE news");

@@ -15,8 +15,9 @@ use crate::env::Env;
 use crate::shared::Shared;
 use engine::Session;
 use engine::acl::{DEFAULT, Rules, User, has_spaces};
+use engine::keys::waiters::Waiter;
 use proto::file_text::plain;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -106,8 +107,8 @@ fn disconnect<E: Env>(shared: &Shared<E>, ids: &BTreeSet<u64>, spared: Option<u6
             client.kill();
             if client.has(crate::client::registry::state::HOP) {
                 // Now, so that none of them takes an element that is pushed after the reply.
-                for wait in shared.clients.shared_waits.of_link(client.id) {
-                    shared.claim_shared_wait(wait, ClientMessage::Demoted);
+                for waiter in shared.clients.shared_waits.of_link(client.id) {
+                    shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
                 }
             }
             shared.tell(&client, ClientMessage::Kill { is_soft: true });
@@ -139,9 +140,34 @@ fn disconnect_listeners<E: Env>(shared: &Shared<E>, old: &User, new: &User) {
     }
 }
 
-/// Clients that wait may have lost the right to what they wait for: their workers look.
+/// Clients that wait may have lost the right to what they wait for. Waits for keys of this node end now, since a transaction may push next.
+/// The workers look after the others.
 fn recheck_waiting<E: Env>(shared: &Shared<E>) {
+    if shared.counters.blocked.load(Ordering::Relaxed) > 0 {
+        end_denied_waits(shared);
+    }
     shared.inboxes.iter().for_each(|m| m.post(WorkerMessage::UsersChanged));
+}
+
+fn end_denied_waits<E: Env>(shared: &Shared<E>) {
+    let users = BTreeMap::from_iter(shared.users.all().into_iter().map(|user| (user.id, user)));
+    for client in shared.clients.all() {
+        let Some(user) = users.get(&client.user_id.load(Ordering::Relaxed)) else { continue };
+        let is_denied = |waiter: &Waiter| {
+            let args = Vec::from_iter(waiter.args().iter().map(Vec::as_slice));
+            user.check_in(Some(waiter.db), waiter.spec, &args).is_err()
+        };
+        if client.waits_for().is_some_and(|waiter| is_denied(&waiter) && waiter.claim()) {
+            shared.tell(&client, ClientMessage::Resubmit);
+        }
+        if client.has(crate::client::registry::state::HOP) {
+            for waiter in shared.clients.shared_waits.of_link(client.id) {
+                if is_denied(&waiter) {
+                    shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
+                }
+            }
+        }
+    }
 }
 
 /// The users that the node begins with. `Err`: it must not begin.

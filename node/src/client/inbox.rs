@@ -68,6 +68,9 @@ pub enum ClientMessage {
     Farewell,
     /// The slot of this shard channel is another shard's now.
     ChannelMoved(Vec<u8>),
+    /// As [`ClientMessage::Retry`], for a wait that the sender has claimed.
+    #[doc(hidden)]
+    Resubmit,
 }
 
 /// A connection on its way from one worker to another: nothing of it is in progress but this.

@@ -34,9 +34,8 @@ impl SharedWaits {
         let Wait { worker, waiter, .. } = lock(&self.0).get(&id).cloned()?;
         waiter.claim().then_some(worker)
     }
-    /// The ids of the waits on a link.
-    pub fn of_link(&self, link: u64) -> Vec<u64> {
-        lock(&self.0).iter().filter(|(_, wait)| wait.link == link).map(|(id, _)| *id).collect()
+    pub fn of_link(&self, link: u64) -> Vec<Arc<Waiter>> {
+        lock(&self.0).values().filter(|wait| wait.link == link).map(|wait| wait.waiter.clone()).collect()
     }
     pub fn all(&self) -> Vec<Arc<Waiter>> {
         lock(&self.0).values().map(|wait| wait.waiter.clone()).collect()

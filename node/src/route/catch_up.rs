@@ -3,6 +3,7 @@
 //!
 //! Invariant: a node that does not answer in time delays one round, and none after that until it is heard again.
 
+use super::everywhere::is_publish;
 use crate::client::inbox::{ClientMessage, WorkerMessage};
 use crate::env::Env;
 use crate::worker::Worker;
@@ -27,6 +28,8 @@ pub(crate) struct CaughtUp {
     commands: Cell<usize>,
     /// It is a subscriber, and may have caused a message at another node since.
     pub(super) has_written: Cell<bool>,
+    /// Since its last PUBLISH it has run a script or transaction at another node, whose messages must come first.
+    pub(super) may_have_published: Cell<bool>,
 }
 
 impl CaughtUp {
@@ -87,7 +90,10 @@ impl<E: Env> Worker<E> {
         count: usize,
     ) -> bool {
         let (session, caught_up) = (connection.session.borrow(), &connection.routed().caught_up);
-        let subscribes = spec.is_some_and(|spec| spec.has(flag::PUBSUB) && spec.has(flag::SUBSCRIBED));
+        let publishes_next =
+            spec.is_some_and(is_publish) && !session.in_multi() && caught_up.may_have_published.take();
+        let subscribes =
+            publishes_next || spec.is_some_and(|spec| spec.has(flag::PUBSUB) && spec.has(flag::SUBSCRIBED));
         let listens = session.is_subscribed() || session.tracking().is_some();
         if !subscribes && (!listens || view.has_all_slots(view.myself))
             || !session.is_authenticated()
@@ -99,6 +105,7 @@ impl<E: Env> Worker<E> {
         let is_first_subscriber = subscribes && hearing.want_messages(self.shared.env.now().mono);
         let has_written = !connection.routed().is_awaiting() && caught_up.has_written.take();
         if !is_first_subscriber
+            && !publishes_next
             && !has_written
             && (caught_up.commands.get() > 0 || caught_up.bytes.get() == bytes)
         {

@@ -9,14 +9,19 @@ use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::Spec;
 use engine::spec::flag;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::io::AsyncWrite;
 
 /// A client that sends nothing for so long has sent its whole pipeline. Choice: a thread that has lost its core is back by then.
 const QUIET: Duration = Duration::from_millis(50);
 /// For a client that never stops sending. Choice: it has its replies before `+switch-master`, which waits for a second.
 const QUIET_TRIES: usize = 10;
+/// Time for a client to read its last replies. Choice: above the timeouts of client libraries.
+const LINGER: Duration = Duration::from_secs(30);
 
 /// How far the disconnection of a client has come.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -65,6 +70,19 @@ impl<E: Env> Worker<E> {
             Phase::Ready if !connection.has_deferred.get() => connection.close(true),
             _ => {}
         }
+    }
+
+    /// Closing a socket that has unread input resets it, which drops the replies that the client has not got yet. So the client closes first.
+    pub(crate) fn linger(&self, connection: &Rc<Connection<E>>) {
+        let connection = connection.clone();
+        let drain = async move {
+            _ = poll_fn(|cx| Pin::new(&mut *connection.stream.borrow_mut()).poll_shutdown(cx)).await;
+            while let Ok(1..) = poll_fn(|cx| connection.poll_input(cx)).await {
+                connection.input.borrow_mut().clear();
+                tokio::task::yield_now().await;
+            }
+        };
+        spawn_local(tokio::time::timeout(LINGER, drain));
     }
 
     /// Whether the next command of a leaving client runs now. `unrun_bytes`: of its commands in the batch.

@@ -512,8 +512,16 @@ async fn open<E: Env>(shared: &Shared<E>, link: &Link<E>) -> Result<(E::Stream, 
     let words = |line: &str| -> Vec<Vec<u8>> { line.split(' ').map(Vec::from).collect() };
     let me = shared.view.load().as_ref().map(|view| view.myself).filter(|_| is_named);
     let protocol = if key.is_resp3 { b"3" } else { b"2" };
+    let is_disabled = shared.users.get(&key.user).is_some_and(|user| !user.is_enabled)
+        && shared
+            .view
+            .load()
+            .as_ref()
+            .is_some_and(|view| view.lowest_level([key.node]) >= Some(proto::FeatureLevel::ONE_SERVER));
+    let disabled = Vec::from_iter(is_disabled.then(|| b"DISABLED".to_vec()));
     let open = async |rules: &[Vec<u8>]| {
-        let route = [&words("CLUSTER ROUTE")[..], &[key.user.clone(), protocol.to_vec()], rules].concat();
+        let route =
+            [&words("CLUSTER ROUTE")[..], &[key.user.clone(), protocol.to_vec()], &disabled, rules].concat();
         let name =
             me.map(|me| Greeting::Wish(words(&format!("CLIENT SETNAME {NAME}{me}:{}", key.client & !ASIDE))));
         let no_touch = link.is_no_touch.get().then(|| Greeting::Wish(words("CLIENT NO-TOUCH ON")));

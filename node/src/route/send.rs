@@ -245,6 +245,9 @@ impl<E: Env> Worker<E> {
         if !spec.has(flag::READONLY | flag::PUBSUB) && connection.session.borrow().is_subscribed() {
             connection.routed().caught_up.has_written.set(true);
         }
+        if matches!(spec.command.run, Handler::Script(_) | Handler::Flow(FlowCommand::Exec)) {
+            connection.routed().caught_up.may_have_published.set(true);
+        }
         Answer {
             is_read: spec.has(flag::READONLY) || is_watch(spec),
             // A write that CLIENT PAUSE holds up must not stand before the reads of others, or before UNPAUSE.

@@ -357,6 +357,11 @@ impl<E: Env> Worker<E> {
     /// A connection has ended, or is more than commands and replies from now on.
     fn part_with(self: &Rc<Self>, connection: Rc<Connection<E>>) {
         let (debugged, sync) = (connection.debugged.take(), connection.sync.take());
+        if connection.phase() == Phase::Closing
+            && connection.routing().is_some_and(|routed| routed.is_leaving.get())
+        {
+            self.linger(&connection);
+        }
         if connection.is_closed() || debugged.is_none() && sync.is_none() {
             return self.forget(&connection);
         }
@@ -484,6 +489,11 @@ impl<E: Env> Worker<E> {
         match note {
             ClientMessage::Reply { bytes, written } => self.answer(connection, bytes, written),
             ClientMessage::Retry => self.run_again(connection),
+            ClientMessage::Resubmit => {
+                if let Some(waiter) = connection.waiter() {
+                    self.resubmit(connection, &waiter);
+                }
+            }
             ClientMessage::Push(message) => self.push_to(connection, [&message].into_iter(), &mut Vec::new()),
             ClientMessage::Kill { is_soft } => {
                 if is_soft && connection.client.waits_away.load(Ordering::Relaxed) {

@@ -109,7 +109,8 @@ impl<E: Env> Worker<E> {
             // Messages follow each other, but not a write whose effect their receivers expect.
             let is_alone = way.is_alone(&connection.session.borrow())
                 || is_paused
-                || way.is_publish() && !routed.is_publishing.get()
+                || way.is_publish()
+                    && (!routed.is_publishing.get() || connection.session.borrow().is_subscribed())
                 || !view.hints.is_empty()
                     && matches!(way, Way::Away(spec, _) if moves_by_keys(view, spec, &batch.args(&batch.items[at])));
             let node = way.node(view);
@@ -122,7 +123,9 @@ impl<E: Env> Worker<E> {
                 break;
             }
             if is_strict
-                && (connection.session.borrow().takes_pushes() || matches!(way, Way::Alone))
+                && (connection.session.borrow().takes_pushes()
+                    || matches!(way, Way::Alone)
+                    || way.is_publish())
                 && self.must_catch_up(connection, view, batch.items[at].spec, end - at)
             {
                 break;

@@ -95,7 +95,11 @@ impl<E: Env> Worker<E> {
     }
 
     /// As [`Worker::run_again`], for a wait that was claimed.
-    fn resubmit(&self, connection: &Rc<Connection<E>>, waiter: &Arc<engine::keys::waiters::Waiter>) {
+    pub(super) fn resubmit(
+        &self,
+        connection: &Rc<Connection<E>>,
+        waiter: &Arc<engine::keys::waiters::Waiter>,
+    ) {
         self.end_wait(waiter);
         let mut args = waiter.args().to_vec();
         // Another node's router takes the time off by itself.

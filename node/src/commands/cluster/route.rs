@@ -9,8 +9,9 @@ use engine::execute::session::Face;
 use engine::{Error, HostOutcome};
 use std::sync::atomic::Ordering;
 
-/// `CLUSTER ROUTE user protocol [rule ...]`. Who may run anything may also act for somebody with fewer rights, so this needs no secret of
+/// `CLUSTER ROUTE user protocol [DISABLED] [rule ...]`. Who may run anything may also act for somebody with fewer rights, so this needs no secret of
 /// its own. The user is this node's, with the rights that it has here, as far as the rules allow them too.
+/// DISABLED: the user is `off` at the router too, so its clients have logged in before that. As in Redis, they go on.
 pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     view(cx)?;
     if !cx.session.is_free() {
@@ -22,13 +23,16 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         _ => return Err(Error::text("NOPROTO unsupported protocol version")),
     };
     let epoch = cx.shared().users.epoch();
-    let Some(mut user) = cx.shared().users.get(cx.args[2]).filter(|user| user.is_enabled) else {
+    let is_disabled = cx.is_word(4, "DISABLED");
+    let words = &cx.args[4 + usize::from(is_disabled)..];
+    let Some(mut user) = cx.shared().users.get(cx.args[2]).filter(|user| user.is_enabled || is_disabled)
+    else {
         return Err(Error::Text(format!("NOPERM This node has no user '{}'", cx.text(2)).into()));
     };
-    if cx.args.len() > 4 {
+    if !words.is_empty() {
         let rules = crate::acl::change::rules(cx.shared());
         let mut limits = rules.new_user(&user.name);
-        rules.apply_all(&mut limits, &cx.args[4..]).map_err(|text| Error::err(&text))?;
+        rules.apply_all(&mut limits, words).map_err(|text| Error::err(&text))?;
         user = user.within(limits.into());
     }
     cx.host.client.set_user(&user);
