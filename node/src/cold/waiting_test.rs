@@ -190,6 +190,9 @@ fn pipeline_of_cold_keys_is_one_trip() {
     assert_eq!(server.shared.cold.readers.under_way(), 40);
     // Whoever wants one of them as well shares its read.
     other.send(&["GET key7"]);
+    while server.shared.cold.readers.waiting.load(std::sync::atomic::Ordering::Relaxed) < 2 {
+        std::thread::yield_now();
+    }
     server.store.allow(usize::MAX);
     for key in &keys {
         waiting.gets(&[&format!("${}", key.len() + 3), &format!("of-{key}")]);
