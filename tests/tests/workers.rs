@@ -10,6 +10,12 @@ fn start() -> Server {
     Server::start(&["--workers", &WORKERS.to_string(), "--save", ""])
 }
 
+/// New clients go to each worker in turn, also under a low load.
+fn start_spread() -> Server {
+    let workers = WORKERS.to_string();
+    Server::start(&["--workers", &workers, "--workers-active", &workers, "--save", ""])
+}
+
 fn moves(client: &mut Client) -> u64 {
     client.info("worker_moves").parse().expect("a number")
 }
@@ -95,7 +101,7 @@ fn connections_that_are_busy_move_and_nothing_is_lost() {
 
 #[test]
 fn what_a_client_has_set_up_goes_with_it() {
-    let server = start();
+    let server = start_spread();
     let mut client = server.client();
     let mut others: Vec<(i64, Client)> = (0..12)
         .map(|i| {
@@ -129,7 +135,7 @@ fn what_a_client_has_set_up_goes_with_it() {
 
 #[test]
 fn what_is_under_way_ends_as_it_would_have() {
-    let server = start();
+    let server = start_spread();
     let mut client = server.client();
     // Each stands on every worker.
     let of_each = |line: &str| -> Vec<Client> {

@@ -3,7 +3,7 @@
 //! Where each has a core to itself, all do. Where others want the cores as well, such as the clients on the same machine, workers
 //! queue for a processor although fewer of them could do the work; and whoever waits for one that stands in the queue waits
 //! longer than if another had served him. So Shoal uses fewer: as many go on serving as the work needs, and the others hand them
-//! their connections. All serve again when these have too much to do, or have not queued for some time.
+//! their connections. All serve again when these have too much to do, and after some time to try it.
 
 use super::low_load::LowLoad;
 use crossbeam::utils::CachePadded;
@@ -27,7 +27,7 @@ const SATURATED: u64 = 99;
 const SURE: u32 = 2;
 /// The same for those that have too much to do. A short while is no proof: who is given a core to himself may well use it.
 const TOO_LONG: u32 = 10;
-/// Periods without queueing after which all try again.
+/// Periods for which workers are gathered before all try again.
 const GATHERED: u32 = 50;
 
 /// Time that a worker's thread has had a processor, and for which it has queued for one, in us.
@@ -117,17 +117,18 @@ impl Judge {
         // One period below it is no proof of the opposite: the machine's host may have taken the processor.
         let is_saturated = (ran + waited) * 100 >= took_us * active as u64 * SATURATED;
         self.saturated = if is_saturated { self.saturated + 1 } else { self.saturated.saturating_sub(1) };
-        self.left = if has_queued { GATHERED } else { self.left.saturating_sub(1) };
+        self.left = self.left.saturating_sub(1);
         let needed = (ran * 100).div_ceil(took_us * FULL).max(1) as usize;
-        let next = if self.queued >= SURE && needed < active {
-            needed
-        } else if self.saturated >= TOO_LONG || self.left == 0 {
+        let next = if active < all && (self.saturated >= TOO_LONG || self.left == 0) {
             all
+        } else if self.queued >= SURE && needed < active {
+            needed
         } else {
             active
         };
         if next != active {
             (self.queued, self.saturated) = (0, 0);
+            self.left = if next < active { GATHERED } else { 0 };
         }
         next
     }
@@ -198,7 +199,8 @@ mod tests {
     fn workers_stay_gathered_while_others_want_the_cores() {
         let mut machine = Machine::new(16);
         assert_eq!(machine.periods(2, 130, 300), [16, 2]);
-        assert_eq!(machine.periods(2 * GATHERED as usize, 50, 30), [2, 1]);
+        assert_eq!(machine.periods(GATHERED as usize, 50, 30), [2, 1]);
+        assert_eq!(machine.periods(5, 50, 30), [1, 16, 1], "they try again, for a moment");
     }
 
     #[test]
