@@ -145,6 +145,8 @@ mod tests {
             [&[4][..], &[7; 20], &[1, 0, 0, 0, 0, 0, 0, 0], &[2, 0, 0, 0, 0, 0, 0, 0], &[255; 8]].concat();
         assert_eq!((hello.encode(), Hello::decode(&bytes)), (bytes.clone(), Some(hello)));
         assert!((0..bytes.len()).all(|len| Hello::decode(&bytes[..len]).is_none()));
+        let piece = Piece { begins: false, ends: true, is_counted: false, bytes: b"x" };
+        assert_eq!((piece.encode(), Piece::decode(b"\x05\x02x")), (b"\x05\x02x".to_vec(), piece));
         let piece = Piece { begins: false, ends: true, is_counted: true, bytes: b"x" };
         assert_eq!((piece.encode(), Piece::decode(b"\x05\x06x")), (b"\x05\x06x".to_vec(), piece));
         let (report, mut bytes) = (Report { frame: 2, place: 3, subscribers: 4 }, Vec::new());
