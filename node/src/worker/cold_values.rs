@@ -9,7 +9,7 @@ use super::batch::{Batch, Group};
 use super::cold_ring::ColdRing;
 use super::connection::{Connection, Phase};
 use crate::client::inbox::WorkerMessage;
-use crate::cold::reads::{Arrived, HeldValues, bytes_of};
+use crate::cold::reads::{Arrived, HeldValues, Readers, bytes_of};
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
 use engine::keys::guests::Guests;
@@ -51,6 +51,22 @@ struct Trip {
     given_up: u32,
 }
 
+impl Trips {
+    /// Ends a client's trip, and leaves in it the values that have come. Its command may run again before the others have: the
+    /// connection is also woken for locks.
+    fn take(&mut self, client: u64, readers: &Readers) -> Option<Trip> {
+        let mut trip = self.by_client.remove(&client)?;
+        if trip.missing > 0 {
+            readers.waiting.fetch_sub(1, Ordering::Relaxed);
+            trip.values.places.retain(|place| {
+                let clients = self.awaited.get_mut(place);
+                clients.is_none_or(|clients| clients.extract_if(.., |id| *id == client).count() == 0)
+            });
+        }
+        Some(trip)
+    }
+}
+
 impl<E: Env> Worker<E> {
     /// Has the values read that the first command of a group lacks, and those that the others will lack. `is_first`: the connection has
     /// run no other since it waited last. False: the command was given up too often.
@@ -67,11 +83,11 @@ impl<E: Env> Worker<E> {
         let mut wanted = guests.take_wanted();
         remove_duplicates(&mut wanted);
         let trips = &mut *self.trips.borrow_mut();
-        let before = trips.by_client.remove(&connection.id).unwrap_or_default();
+        let readers = &self.shared.cold.readers;
+        let before = trips.take(connection.id, readers).unwrap_or_default();
         let given_up = if is_first { before.given_up + 1 } else { 1 };
         let mut trip = Trip { number: trips.next, given_up, ..Trip::default() };
         trips.next += 1;
-        let readers = &self.shared.cold.readers;
         if !connection.has_values.replace(false) {
             self.postpone(connection, false);
         }
@@ -104,11 +120,10 @@ impl<E: Env> Worker<E> {
                 continue;
             }
             trip.missing += 1;
-            let clients = trips.awaited.entry(place).or_default();
-            clients.push(connection.id);
-            if clients.len() == 1 {
+            if !trips.awaited.contains_key(&place) {
                 self.read_value(&mut trips.ring, guests, one);
             }
+            trips.awaited.entry(place).or_default().push(connection.id);
         }
         readers.release(guests, before.values);
         readers.held_bytes.fetch_add(trip.values.bytes, Ordering::Relaxed);
@@ -145,13 +160,12 @@ impl<E: Env> Worker<E> {
     pub(super) fn take_value(&self, arrived: Arrived) {
         let Arrived { wanted, value } = arrived;
         let Trips { by_client, awaited, .. } = &mut *self.trips.borrow_mut();
-        let mut clients = awaited.remove(&wanted.place()).unwrap_or_default();
-        clients.retain(|client| by_client.contains_key(client));
+        let clients = awaited.remove(&wanted.place()).unwrap_or_default();
         let core = &mut *self.core.borrow_mut();
         let guests = &mut core.local.effects.guests;
         guests.arrive(&wanted, value, clients.len() as u32);
         for client in clients {
-            let trip = by_client.get_mut(&client).expect("looked at just now");
+            let trip = by_client.get_mut(&client).expect("a trip that ends awaits nothing");
             trip.missing -= 1;
             if trip.missing > 0 {
                 continue;
@@ -164,23 +178,19 @@ impl<E: Env> Worker<E> {
             if let Some(connection) = self.connection(client)
                 && connection.phase() == Phase::Parked
             {
-                connection.set_phase(Phase::Ready);
-                connection.has_deferred.set(true);
-                connection.wake();
+                connection.unpark();
             }
         }
     }
 
     /// The commands have run for which a client's values were read, or it has left.
     pub(super) fn end_trip(&self, client: u64, number: u64) {
-        let trips = &mut self.trips.borrow_mut().by_client;
-        if trips.get(&client).is_none_or(|trip| trip.number != number) {
-            return;
+        let (mut trips, readers) = (self.trips.borrow_mut(), &self.shared.cold.readers);
+        if trips.by_client.get(&client).is_some_and(|trip| trip.number == number)
+            && let Some(trip) = trips.take(client, readers)
+        {
+            readers.release(&mut self.core.borrow_mut().local.effects.guests, trip.values);
         }
-        let trip = trips.remove(&client).expect("looked at just now");
-        let readers = &self.shared.cold.readers;
-        readers.release(&mut self.core.borrow_mut().local.effects.guests, trip.values);
-        readers.waiting.fetch_sub(u64::from(trip.missing > 0), Ordering::Relaxed);
     }
 
     /// The connection needs the values no more that were read for it. They go when no command runs.
@@ -228,5 +238,24 @@ fn look_ahead<E: Env>(
         if wanted.len() >= AHEAD_MAX {
             break;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trip_that_ends_early_neither_awaits_nor_releases_the_values_on_their_way() {
+        let [arrived, shared, own] = [1, 2, 3].map(Place::from_bits);
+        let (mut trips, readers) = (Trips::default(), Readers::default());
+        let values = HeldValues { places: vec![arrived, shared, own], bytes: 0 };
+        trips.by_client.insert(7, Trip { values, missing: 2, ..Trip::default() });
+        trips.awaited.extend([(shared, vec![7, 8]), (own, vec![7])]);
+        readers.waiting.store(2, Ordering::Relaxed);
+
+        assert_eq!(trips.take(7, &readers).unwrap().values.places, [arrived]);
+        assert_eq!(trips.awaited, BTreeMap::from([(shared, vec![8]), (own, vec![])]));
+        assert_eq!(readers.waiting.load(Ordering::Relaxed), 1);
     }
 }

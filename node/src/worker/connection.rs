@@ -278,6 +278,7 @@ impl<E: Env> Connection<E> {
     /// Lets it try its command again.
     pub(super) fn unpark(&self) {
         self.set_phase(Phase::Ready);
+        self.sleeps.set(false);
         self.has_deferred.set(true);
         self.wake();
     }
