@@ -14,6 +14,7 @@ use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
 use proto::resp::{Fields, Reply};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 type Outcome = Result<HostOutcome, Error>;
 
@@ -190,6 +191,8 @@ fn set_user<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 /// Answers a change of users. The reply waits until blocked clients that have lost their rights can take no element.
 fn end_change<E: Env>(cx: &mut HostCx<E>, write: impl FnOnce(&mut Reply) + 'static) -> HostOutcome {
+    /// Choice: operators change users also while a node is silent.
+    const PATIENCE: Duration = Duration::from_secs(1);
     let outcome = renew_own(cx);
     let can_wait =
         matches!(outcome, HostOutcome::Done) && !cx.is_nested() && cx.session.reply_mode == ReplyMode::On;
@@ -199,7 +202,7 @@ fn end_change<E: Env>(cx: &mut HostCx<E>, write: impl FnOnce(&mut Reply) + 'stat
     }
     let (barrier, reply) = (cx.shared().barrier(), cx.pending_reply());
     spawn_local(async move {
-        barrier.await;
+        _ = tokio::time::timeout(PATIENCE, barrier).await;
         reply.answer(write);
     });
     HostOutcome::Later

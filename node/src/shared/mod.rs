@@ -372,15 +372,13 @@ impl<E: Env> Shared<E> {
     pub fn tell(&self, client: &Client, note: ClientMessage) {
         self.inbox_of(client).post(WorkerMessage::Client(client.id, note));
     }
-    /// Ends when each worker has finished its batch and has heeded what it was told so far, or after a second.
+    /// Ends when each worker has finished its batch and has heeded what it was told so far.
     pub(crate) fn barrier(&self) -> impl Future<Output = ()> + use<E> {
-        /// Choice: operators change users also while a node is silent.
-        const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
         let (token, mut dropped) = tokio::sync::mpsc::channel(1);
         for inbox in self.inboxes.iter() {
             inbox.post(WorkerMessage::Barrier(token.clone()));
         }
-        async move { _ = tokio::time::timeout(PATIENCE, dropped.recv()).await }
+        async move { _ = dropped.recv().await }
     }
     /// Ends a wait on a link that blocked clients share, unless it has ended. Its worker gets the note.
     pub(crate) fn claim_shared_wait(&self, id: u64, note: ClientMessage) {

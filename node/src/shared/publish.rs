@@ -12,7 +12,6 @@ use proto::resp::encode_command;
 use proto::{NodeId, lock};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 /// Of the messages that wait for one region. Choice: the hard output limit of a subscriber.
 const REGION_BYTES_MAX: usize = 32 << 20;
@@ -48,7 +47,7 @@ impl<E: Env> Shared<E> {
         text: &[u8],
     ) -> impl Future<Output = usize> + use<E> {
         offer_to_regions(self, channel, text);
-        self.control.outbox.add_counted(channel, text, Duration::from_millis(self.settings().router_hold_ms))
+        self.control.outbox.add_counted(channel, text)
     }
 
     /// A script or transaction cannot wait for room at other nodes, so later writes do.

@@ -5,7 +5,7 @@ use engine::Error;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// Bytes that the slowest node may be behind before publishers wait. Choice: a fraction of a second on a slow network.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
@@ -14,7 +14,7 @@ pub(super) const FRAME_BYTES: usize = 64 << 10;
 /// In the place of messages: the sender has published nothing else. A node that does not know it passes over it, as over a damaged message.
 pub(super) const QUIET: &[u8] = &[255];
 /// Nobody waits for the delivery to a node that has acknowledged nothing for so long. Choice: below the timeouts of clients.
-pub(crate) const DELIVERY_MAX: Duration = Duration::from_millis(500);
+pub(super) const DELIVERY_MAX: Duration = Duration::from_millis(500);
 
 /// See the module's head.
 #[derive(Default)]
@@ -93,22 +93,24 @@ impl Outbox {
         self.add_with(space, channel, message, |_| ()).0
     }
 
-    /// Adds a message of PUBLISH. The result is how many subscribers have got it at the nodes that answer within `patience`.
-    pub fn add_counted(
-        &self,
-        channel: &[u8],
-        message: &[u8],
-        patience: Duration,
-    ) -> impl Future<Output = usize> + use<> {
-        let (_, (counts, place)) = self.add_with(Space::Channel, channel, message, |batch| {
+    /// Adds a message of PUBLISH. The result is how many subscribers have got it at the nodes that answer, and comes when
+    /// there is room for the next (M2).
+    pub fn add_counted(&self, channel: &[u8], message: &[u8]) -> impl Future<Output = usize> + use<> {
+        let (backlog, (counts, place)) = self.add_with(Space::Channel, channel, message, |batch| {
             let counts = batch.counts.get_or_insert_default().clone();
             proto::lock(&counts.0).resize(batch.count as usize, 0);
             (counts, batch.count as usize - 1)
         });
-        let delivery = self.delivery(patience);
+        let delivery = self.delivery();
+        let room = Outbox::is_full(backlog).then(|| {
+            let (go_on, room) = oneshot::channel();
+            self.when_room(move || _ = go_on.send(()));
+            room
+        });
         async move {
-            if let Some(delivery) = delivery {
-                delivery.await;
+            delivery.await;
+            if let Some(room) = room {
+                _ = room.await;
             }
             proto::lock(&counts.0)[place]
         }
@@ -185,15 +187,12 @@ impl Outbox {
         go_on();
     }
 
-    /// Ends when the nodes that answer have handed all messages so far to their subscribers. `None`: they have.
-    pub fn delivery(&self, patience: Duration) -> Option<impl Future<Output = ()> + use<>> {
+    /// Ends when the nodes that answer have handed all messages so far to their subscribers.
+    pub fn delivery(&self) -> impl Future<Output = ()> + use<> {
         let waiting = self.lock();
         let (end, mut delivered) =
             (waiting.sent_bytes + waiting.unsent_bytes as u64, self.delivered.subscribe());
-        let is_behind = *delivered.borrow() < end;
-        is_behind.then_some(async move {
-            _ = tokio::time::timeout(patience, delivered.wait_for(|bytes| *bytes >= end)).await;
-        })
+        async move { _ = delivered.wait_for(|bytes| *bytes >= end).await }
     }
 
     /// All that has gone to the links has reached the nodes that answer.
@@ -239,6 +238,7 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -254,6 +254,25 @@ mod tests {
         assert!(!goes_on.load(Ordering::Relaxed));
         outbox.note_links(0, 1);
         assert!(goes_on.load(Ordering::Relaxed) && !outbox.is_empty());
+    }
+
+    #[test]
+    fn a_counted_message_waits_for_its_delivery_and_for_room() {
+        for (len, is_answered_at_delivery) in [(1, true), (BACKLOG_BYTES_MAX, false)] {
+            let outbox = Outbox::default();
+            let mut count = Box::pin(outbox.add_counted(b"news", &vec![0; len]));
+            let batch = outbox.take().remove(0);
+            outbox.note_links(batch.bytes.len(), batch.bytes.len());
+            batch.counts.unwrap().add(0, 3);
+            assert_eq!(count.as_mut().now_or_never(), None);
+            // One node has fallen silent, and is not yet down.
+            outbox.note_delivered(None);
+            if !is_answered_at_delivery {
+                assert_eq!(count.as_mut().now_or_never(), None);
+                outbox.note_links(0, 0);
+            }
+            assert_eq!(count.now_or_never(), Some(3));
+        }
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! What the router of another node sends. After CLUSTER ROUTE the connection carries the commands of its clients.
 
 use super::{Outcome, view};
-use crate::cluster::messages::state::DELIVERY_MAX;
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::worker::host::HostCx;
@@ -74,9 +73,7 @@ pub fn subscribers<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                         // Another worker may be about to publish a message whose count leaves out this router.
                         shared.barrier().await;
                     }
-                    if let Some(delivered) = shared.control.outbox.delivery(DELIVERY_MAX) {
-                        delivered.await;
-                    }
+                    shared.control.outbox.delivery().await;
                     reply.answer(|out| out.ok());
                 });
                 return Ok(HostOutcome::Later);
