@@ -113,6 +113,22 @@ fn a_pop_needs_no_shard_behind_the_key_that_it_takes_from() {
 }
 
 #[test]
+fn a_blocked_client_takes_nothing_once_its_shared_user_has_lost_the_right() {
+    let routers = routers();
+    let mut operator = routers.client(1);
+    operator.ok("CONFIG SET cluster-share-users-and-functions yes");
+    for change in ["ACL DELUSER worker", "ACL SETUSER worker resetkeys"].repeat(5) {
+        operator.ok("ACL SETUSER worker on nopass ~a +blpop");
+        let mut worker = routers.client(0);
+        worker.ok("AUTH worker any");
+        send(&mut worker, "BLPOP a 0;");
+        routers.count_blocked(2, "1");
+        assert_eq!(pipeline(&mut operator, &format!("{change}; RPUSH a job; LPOP a;"))[1..], ["1", "job"]);
+        assert!(worker.receive().ok().is_none_or(|reply| reply.is_error()));
+    }
+}
+
+#[test]
 fn a_blocked_client_takes_nothing_once_its_user_has_lost_the_right() {
     let routers = routers();
     let mut producer = routers.client(2);

@@ -9,7 +9,7 @@
 use crate::acl::state::Renewed;
 use crate::client::inbox::{ClientMessage, WorkerMessage};
 use crate::client::pubsub::Space;
-use crate::client::registry::Door;
+use crate::client::registry::{Client, Door};
 use crate::config::bytes::{to_bytes, to_path};
 use crate::env::Env;
 use crate::shared::Shared;
@@ -102,18 +102,17 @@ pub(crate) fn has_lost_login(old: &User, new: &User) -> bool {
 
 /// Ends the connections of these users.
 fn disconnect<E: Env>(shared: &Shared<E>, ids: &BTreeSet<u64>, spared: Option<u64>) {
-    for client in shared.clients.all() {
-        if ids.contains(&client.user_id.load(Ordering::Relaxed)) && spared != Some(client.id) {
-            client.kill();
-            if client.has(crate::client::registry::state::HOP) {
-                // Now, so that none of them takes an element that is pushed after the reply.
-                for waiter in shared.clients.shared_waits.of_link(client.id) {
-                    shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
-                }
-            }
-            shared.tell(&client, ClientMessage::Kill { is_soft: true });
+    let mut clients = shared.clients.all();
+    clients
+        .retain(|client| ids.contains(&client.user_id.load(Ordering::Relaxed)) && spared != Some(client.id));
+    clients.iter().for_each(|client| _ = client.kill());
+    // Now, so that none of them takes an element that is pushed after the reply.
+    for (link, waiter) in shared.clients.shared_waits.with_links() {
+        if shared.clients.get(link).is_some_and(|link| link.is_killed()) {
+            shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
         }
     }
+    clients.iter().for_each(|client| shared.tell(client, ClientMessage::Kill { is_soft: true }));
 }
 
 /// Ends the connections of a user that listen to what it may not any more.
@@ -151,21 +150,19 @@ fn recheck_waiting<E: Env>(shared: &Shared<E>) {
 
 fn end_denied_waits<E: Env>(shared: &Shared<E>) {
     let users = BTreeMap::from_iter(shared.users.all().into_iter().map(|user| (user.id, user)));
+    let is_denied = |client: &Client, waiter: &Waiter| {
+        let args = Vec::from_iter(waiter.args().iter().map(Vec::as_slice));
+        let user = users.get(&client.user_id.load(Ordering::Relaxed));
+        user.is_some_and(|user| user.check_in(Some(waiter.db), waiter.spec, &args).is_err())
+    };
     for client in shared.clients.all() {
-        let Some(user) = users.get(&client.user_id.load(Ordering::Relaxed)) else { continue };
-        let is_denied = |waiter: &Waiter| {
-            let args = Vec::from_iter(waiter.args().iter().map(Vec::as_slice));
-            user.check_in(Some(waiter.db), waiter.spec, &args).is_err()
-        };
-        if client.waits_for().is_some_and(|waiter| is_denied(&waiter) && waiter.claim()) {
+        if client.waits_for().is_some_and(|waiter| is_denied(&client, &waiter) && waiter.claim()) {
             shared.tell(&client, ClientMessage::Resubmit);
         }
-        if client.has(crate::client::registry::state::HOP) {
-            for waiter in shared.clients.shared_waits.of_link(client.id) {
-                if is_denied(&waiter) {
-                    shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
-                }
-            }
+    }
+    for (link, waiter) in shared.clients.shared_waits.with_links() {
+        if shared.clients.get(link).is_some_and(|link| is_denied(&link, &waiter)) {
+            shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
         }
     }
 }

@@ -34,8 +34,9 @@ impl SharedWaits {
         let Wait { worker, waiter, .. } = lock(&self.0).get(&id).cloned()?;
         waiter.claim().then_some(worker)
     }
-    pub fn of_link(&self, link: u64) -> Vec<Arc<Waiter>> {
-        lock(&self.0).values().filter(|wait| wait.link == link).map(|wait| wait.waiter.clone()).collect()
+    /// Each wait, behind the client id of its link.
+    pub fn with_links(&self) -> Vec<(u64, Arc<Waiter>)> {
+        lock(&self.0).values().map(|wait| (wait.link, wait.waiter.clone())).collect()
     }
     pub fn all(&self) -> Vec<Arc<Waiter>> {
         lock(&self.0).values().map(|wait| wait.waiter.clone()).collect()
