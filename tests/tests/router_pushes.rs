@@ -1,7 +1,8 @@
 //! Messages and invalidations from other nodes come before the reply to a command that is sent after their cause was answered.
 
+use crate::one_server::Routers;
 use crate::router_order::{routers, send};
-use tests::{Client, Cluster};
+use tests::{Client, Cluster, eventually};
 
 /// What comes before the reply to PING.
 fn pushes(client: &mut Client) -> Vec<String> {
@@ -114,4 +115,21 @@ fn publish_counts_the_receivers_of_a_long_message_and_does_not_wait_for_a_silent
     assert_eq!(routers.client(1).run(&format!("PUBLISH news {}", "x".repeat(200_000))), "4");
     routers.nodes[2].server.freeze();
     assert_eq!(routers.client(1).run("PUBLISH news 1"), "3");
+}
+
+#[test]
+fn publish_does_not_overtake_a_subscription_that_waits_for_other_nodes() {
+    let routers = Routers::of(Cluster::new().shards(3).args(&["--workers", "1"]));
+    let (mut subscriber, mut publisher) = (listener(routers.client(0), "SUBSCRIBE old"), routers.client(0));
+    let id = subscriber.run("CLIENT ID");
+    let bytes_read = || {
+        let line = routers.nodes[0].client().run(&format!("CLIENT LIST ID {id}"));
+        line.split(' ').find(|field| field.starts_with("tot-net-in=")).unwrap().to_string()
+    };
+    let before = bytes_read();
+    routers.nodes[2].server.freeze();
+    send(&mut subscriber, "SUBSCRIBE new;");
+    eventually("the router has read SUBSCRIBE", || bytes_read() != before);
+    assert_eq!(publisher.run("PUBLISH new 1"), "1");
+    assert_eq!([subscriber.receive_text(), subscriber.receive_text()], ["subscribe new 2", "message new 1"]);
 }

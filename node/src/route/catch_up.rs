@@ -90,10 +90,12 @@ impl<E: Env> Worker<E> {
         count: usize,
     ) -> bool {
         let (session, caught_up) = (connection.session.borrow(), &connection.routed().caught_up);
-        let publishes_next =
-            spec.is_some_and(is_publish) && !session.in_multi() && caught_up.may_have_published.take();
-        let subscribes =
-            publishes_next || spec.is_some_and(|spec| spec.has(flag::PUBSUB) && spec.has(flag::SUBSCRIBED));
+        let hearing = &self.shared.state.hearing;
+        let publishes = spec.is_some_and(is_publish) && !session.in_multi();
+        let publishes_next = publishes && caught_up.may_have_published.take();
+        let changes_channels = spec.is_some_and(|spec| spec.has(flag::PUBSUB) && spec.has(flag::SUBSCRIBED));
+        // Programs publish without waiting for the reply to their SUBSCRIBE, which came first.
+        let subscribes = publishes_next || changes_channels || publishes && hearing.is_anyone_subscribing();
         let listens = session.is_subscribed() || session.tracking().is_some();
         if !subscribes && (!listens || view.has_all_slots(view.myself))
             || !session.is_authenticated()
@@ -101,7 +103,7 @@ impl<E: Env> Worker<E> {
         {
             return false;
         }
-        let (hearing, bytes) = (&self.shared.state.hearing, connection.client.bytes_in());
+        let bytes = connection.client.bytes_in();
         let is_first_subscriber = subscribes && hearing.want_messages(self.shared.env.now().mono);
         let has_written = !connection.routed().is_awaiting() && caught_up.has_written.take();
         if !is_first_subscriber
@@ -112,9 +114,11 @@ impl<E: Env> Worker<E> {
             return false;
         }
         let (inbox, id) = (self.inbox.clone(), connection.id);
+        let subscribing = changes_channels.then(|| hearing.subscribing.clone());
         // By the inbox, so that it follows the messages.
         let go_on = move || {
-            inbox.post(WorkerMessage::Client(id, ClientMessage::Reply { bytes: Vec::new(), written: 0 }))
+            inbox.post(WorkerMessage::Client(id, ClientMessage::Reply { bytes: Vec::new(), written: 0 }));
+            drop(subscribing);
         };
         hearing.catch_up(subscribes || session.is_subscribed(), Box::new(go_on));
         caught_up.bytes.set(bytes);

@@ -16,6 +16,8 @@ const SUBSCRIBED_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct Hearing {
     inner: Mutex<Inner>,
     round_is_due: Notify,
+    /// Clients whose SUBSCRIBE or UNSUBSCRIBE waits for a round.
+    pub(super) subscribing: Arc<()>,
     /// Each router with subscribers keeps a connection to this node, which has a reference.
     pub routers: Arc<()>,
 }
@@ -39,6 +41,10 @@ impl Hearing {
     /// Whether another node's router may have subscribers.
     pub fn has_routers(&self) -> bool {
         Arc::strong_count(&self.routers) > 1
+    }
+
+    pub(super) fn is_anyone_subscribing(&self) -> bool {
+        Arc::strong_count(&self.subscribing) > 1
     }
 
     /// A client subscribes. True: other nodes do not know yet that this router has subscribers.
