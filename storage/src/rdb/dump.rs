@@ -1,6 +1,7 @@
 //! The payload of DUMP and RESTORE: type byte, value, two bytes of version, eight bytes of CRC-64. That of FUNCTION DUMP
 //! has libraries instead of the value.
 
+use super::compact_hash::Templates;
 use super::crc64::crc64;
 use super::object::{self, Build, Input, Stop};
 use super::read::is_known_version;
@@ -92,12 +93,12 @@ pub fn restore(payload: &[u8], thresholds: &Thresholds) -> Result<Value, RdbErro
     if end == 0 {
         return Err(RdbError::Truncated { offset: 0 });
     }
-    read(&payload[..end], &Build { thresholds, is_valkey, keeps_blocks: false })
+    read(&payload[..end], &Build { thresholds, is_valkey, keeps_blocks: false, templates: &Templates::new() })
 }
 
 /// What [`write_value`] wrote, in the form that the value had. Errors as [`restore`]'s.
 pub fn read_value(bytes: &[u8], thresholds: &Thresholds) -> Result<Value, RdbError> {
-    read(bytes, &Build { thresholds, is_valkey: false, keeps_blocks: true })
+    read(bytes, &Build { thresholds, is_valkey: false, keeps_blocks: true, templates: &Templates::new() })
 }
 
 fn read(bytes: &[u8], build: &Build<'_>) -> Result<Value, RdbError> {

@@ -5,6 +5,7 @@
 //! [`RdbError`] with its place. Values of most modules and of some newer types are refused as unsupported, or passed over.
 
 mod array;
+mod compact_hash;
 pub(crate) mod crc64;
 mod dump;
 mod framing;
@@ -135,6 +136,11 @@ mod kind {
     pub const STREAM_5: u8 = 27;
     /// Redis 8.8. Valkey has no arrays and no such number yet.
     pub const ARRAY: u8 = 28;
+    /// Redis 8.10: see [`super::compact_hash`].
+    pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    pub const HASH_TEMPLATE_LISTPACK_REF: u8 = 30;
+    pub const HASH_TEMPLATE_ARRAY: u8 = 31;
+    pub const HASH_TEMPLATE_ARRAY_REF: u8 = 32;
     /// Shoal's own, far from the numbers that others give to types and marks.
     pub const THIN: u8 = 200;
 }

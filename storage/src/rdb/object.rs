@@ -1,6 +1,7 @@
 //! Reading values from a slice that may not hold them whole yet.
 
 use super::array::read_array;
+use super::compact_hash::{self, Templates};
 use super::listpack::{Item, Reader};
 use super::module::read_model;
 use super::stream::read_stream;
@@ -180,6 +181,7 @@ pub(super) struct Build<'a> {
     pub is_valkey: bool,
     /// Streams get the blocks that they had. Otherwise blocks that are not full are filled up.
     pub keeps_blocks: bool,
+    pub templates: &'a Templates,
 }
 
 const UNKNOWN_ENCODING: Stop = Stop::Corrupt("an unknown encoding of a string");
@@ -280,6 +282,9 @@ pub(super) fn read_value(
             })?;
             Value::Hash(hash)
         }
+        kind::HASH_TEMPLATE_LISTPACK..=kind::HASH_TEMPLATE_ARRAY_REF if !build.is_valkey => {
+            Value::Hash(compact_hash::read_hash(input, number, build)?)
+        }
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => {
             Value::Stream(Box::new(read_stream(input, number, build)?))
         }
@@ -322,7 +327,7 @@ fn check_score(score: f64) -> Result<f64, Stop> {
     if score.is_nan() { Err(Stop::Corrupt("a score that is not a number")) } else { Ok(score) }
 }
 
-fn add_field(hash: &mut Hash, field: &[u8], value: &[u8], t: &Thresholds) -> Result<(), Stop> {
+pub(super) fn add_field(hash: &mut Hash, field: &[u8], value: &[u8], t: &Thresholds) -> Result<(), Stop> {
     if hash.set(field, value, t) { Ok(()) } else { Err(DUPLICATE) }
 }
 
@@ -381,7 +386,7 @@ fn read_set(input: &mut Input<'_>, number: u8, t: &Thresholds) -> Result<Value, 
 }
 
 /// Calls `each` for the entries of a listpack or ziplist.
-fn for_items<'a>(
+pub(super) fn for_items<'a>(
     blob: &'a [u8],
     is_listpack: bool,
     each: &mut impl FnMut(Item<'a>) -> Result<(), Stop>,

@@ -3,6 +3,7 @@
 //! One event is read from one slice; when it is not there whole, reading starts again at its begin once more bytes
 //! came. For values above 64 KiB that happens only after the buffer grew by a quarter, so the work stays linear.
 
+use super::compact_hash::{Templates, read_template};
 use super::crc64::crc64;
 use super::object::{Build, Input, Stop, read_value};
 use super::section::{self, Section};
@@ -127,8 +128,8 @@ pub struct Decoder {
     expire_ms: Option<i64>,
     idle_s: Option<u64>,
     frequency: Option<u8>,
-    /// Of hashes that are passed over.
-    templates: skip::Templates,
+    /// Sections do not need them: a compact hash is in none.
+    templates: Templates,
     /// No sections are looked for before this offset: the records up to there were too few.
     sections_from: u64,
 }
@@ -165,7 +166,7 @@ impl Decoder {
             expire_ms: None,
             idle_s: None,
             frequency: None,
-            templates: skip::Templates::new(),
+            templates: Templates::new(),
             sections_from: 0,
         }
     }
@@ -368,8 +369,8 @@ impl Decoder {
                     input.len()?;
                 }
             }
-            op::TEMPLATE if self.options.skips_unknown && !self.is_valkey => {
-                let (number, fields) = skip::template(input)?;
+            op::TEMPLATE if !self.is_valkey => {
+                let (number, fields) = read_template(input)?;
                 self.templates.insert(number, fields);
             }
             op::UNREAD_MIN..=op::UNREAD_MAX => {
@@ -405,8 +406,12 @@ impl Decoder {
 
     fn record(&mut self, number: u8, input: &mut Input<'_>) -> Result<Event, Stop> {
         let key = input.string()?;
-        let build =
-            Build { thresholds: &self.options.thresholds, is_valkey: self.is_valkey, keeps_blocks: false };
+        let build = Build {
+            thresholds: &self.options.thresholds,
+            is_valkey: self.is_valkey,
+            keeps_blocks: false,
+            templates: &self.templates,
+        };
         let start = input.at();
         // It was not whole before. A large value would be built and thrown away again and again.
         if self.need > 0 {
@@ -428,7 +433,7 @@ impl Decoder {
                     return Err(Stop::Unsupported(unread::at_key(&key, &what, can_skip)));
                 }
                 input.go_back(start);
-                skip::value(input, number, self.is_valkey, &self.templates)?;
+                skip::value(input, number, self.is_valkey)?;
                 (self.expire_ms, self.idle_s, self.frequency) = (None, None, None);
                 return Ok(Event::Skipped { key: key.into_owned(), what });
             }

@@ -119,11 +119,12 @@ fn read_cuckoo(version: u64, fields: &mut Fields<'_, '_>) -> Result<Cuckoo, Stop
 
 impl Layout for CountMin {
     const VERSION: u64 = 0;
+    const NEWEST_VERSION: u64 = 1;
     fn fields(&self) -> ModelFields {
         Box::new(count_min_fields(self).into_iter())
     }
-    fn read(_version: u64, fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
-        read_count_min(fields)
+    fn read(version: u64, fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
+        read_count_min(version, fields)
     }
 }
 
@@ -134,8 +135,15 @@ fn count_min_fields(sketch: &CountMin) -> Vec<Field> {
     fields
 }
 
-fn read_count_min(fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
+fn read_count_min(version: u64, fields: &mut Fields<'_, '_>) -> Result<CountMin, Stop> {
     let (width, depth, total) = (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
+    // Redis 8.12 says how many bytes a counter has.
+    let cell_bytes = if version >= 1 { fields.unsigned()? } else { 4 };
+    if cell_bytes != 4 {
+        return Err(Stop::Unsupported(format!(
+            "a count-min sketch with CELL_SIZE {cell_bytes}, which is not supported"
+        )));
+    }
     let counters = Pages::from_bytes(&fields.bytes()?);
     CountMin::from_parts(width, depth, total, counters).ok_or(BROKEN)
 }
@@ -311,6 +319,19 @@ mod tests {
             let end = bytes.iter().position(|byte| *byte == 0xC3).unwrap_or(bytes.len() - 10);
             assert_eq!(dump(value.as_ref(), &Format::default())[..end], bytes[..end]);
         }
+    }
+
+    #[test]
+    fn a_count_min_sketch_with_a_cell_size_is_read_if_that_is_four() {
+        let with_cell_size = |size: &str| {
+            let mut payload =
+                bytes(&COUNT_MIN.replace("0f1000020802020241310", &format!("0f10010208020202413102{size}0")));
+            payload.truncate(payload.len() - 10);
+            put_footer(&mut payload, &Format::default());
+            restore(&payload, &Thresholds::default())
+        };
+        assert_eq!(CountMin::of(with_cell_size("04").unwrap().as_ref()).unwrap().count(b"b"), 300);
+        assert!(with_cell_size("02").err().unwrap().to_string().contains("CELL_SIZE 2"));
     }
 
     #[test]

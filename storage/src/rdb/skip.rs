@@ -5,23 +5,14 @@
 use super::array::skip_array;
 use super::kind;
 use super::object::{Input, Stop, skip_module_data, skip_module_items};
-use std::collections::BTreeMap;
-
-/// By their number: how many fields a template has that hashes share.
-pub(super) type Templates = BTreeMap<u64, u64>;
 
 /// Whether [`value`] knows a type.
 pub(super) fn is_known(number: u8, is_valkey: bool) -> bool {
-    matches!((is_valkey, number), (_, kind::MODULE_2) | (false, 30 | 32..=36) | (true, 23))
+    matches!((is_valkey, number), (_, kind::MODULE_2) | (false, 33..=36) | (true, 23))
 }
 
 /// Moves behind a value of a type that [`is_known`].
-pub(super) fn value(
-    input: &mut Input<'_>,
-    number: u8,
-    is_valkey: bool,
-    templates: &Templates,
-) -> Result<(), Stop> {
+pub(super) fn value(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Result<(), Stop> {
     assert!(is_known(number, is_valkey), "it was asked before");
     match number {
         kind::MODULE_2 => {
@@ -33,13 +24,6 @@ pub(super) fn value(
             input.string()?;
             each(input, |input| strings(input, 2))
         }),
-        // A hash as a listpack, which begins with the number of its template; or as that number and the values.
-        30 => strings(input, 1),
-        32 => {
-            let template = input.len()?;
-            let fields = templates.get(&template).ok_or(Stop::Corrupt("a hash without its template"))?;
-            strings(input, *fields)
-        }
         // A bitmap, after its length in bytes.
         33 => {
             input.len()?;
@@ -93,13 +77,6 @@ pub(super) fn elements(input: &mut Input<'_>, number: u8, is_valkey: bool) -> Re
         _ => return Ok(false),
     }
     .map(|()| true)
-}
-
-/// The number of a template and of its fields, whose names follow.
-pub(super) fn template(input: &mut Input<'_>) -> Result<(u64, u64), Stop> {
-    let (number, fields) = (input.len()?, input.len()?);
-    strings(input, fields)?;
-    Ok((number, fields))
 }
 
 /// They are expanded, so that damage is noticed in a file without a checksum too.

@@ -742,8 +742,6 @@ fn files_of_newer_versions_are_refused_only_for_what_they_hold() {
     }
     let refusal = |magic: &[u8], rest: &[u8]| load_all(&[magic, rest].concat(), 9).unwrap_err().to_string();
     for (magic, number, what) in [
-        (b"REDIS0017", 29, "a hash"),
-        (b"REDIS0017", 32, "a hash"),
         (b"REDIS0017", 33, "a roaring bitmap"),
         (b"REDIS0017", 35, "a set of which members expire"),
         (b"REDIS0017", 36, "a rate limiter"),
@@ -761,7 +759,6 @@ fn files_of_newer_versions_are_refused_only_for_what_they_hold() {
     }
     for (magic, number, what) in [
         (b"REDIS0017", 241, "never evicted"),
-        (b"REDIS0017", 242, "a template"),
         (b"REDIS0017", 243, "metadata of a module"),
         (b"VALKEY082", 242, "writes"),
         (b"VALKEY082", 243, "a slot that is being imported"),
@@ -846,11 +843,9 @@ fn load_skipping(bytes: &[u8], step: usize) -> Result<Vec<String>, RdbError> {
 
 #[test]
 fn values_that_cannot_be_held_are_passed_over() {
-    let expiring = b"\xfc\x01\x00\x00\x00\x00\x00\x00\x00\x1e\x01a\x03xyz";
+    let expiring = b"\xfc\x01\x00\x00\x00\x00\x00\x00\x00\x21\x01a\x09\x02bb";
     let redis: &[(&[u8], &str)] = &[
-        (expiring, "a hash"),
-        (b"\x1e\x01a\x03xyz", "a hash"),
-        (b"\x20\x01a\x05\x01x\x01y", "a hash"),
+        (expiring, "a roaring bitmap"),
         (b"\x21\x01a\x09\x02bb", "a roaring bitmap"),
         (b"\x22\x01a\x01\x02\x03\x04\x05\x06\x07\x08\x02ll", "a set"),
         (b"\x23\x01a\x01\x02\x03\x04\x05\x06\x07\x08\x02\x00\x01m\x05\x01n", "a set"),
@@ -858,8 +853,7 @@ fn values_that_cannot_be_held_are_passed_over() {
         (b"\x07\x01a\x81\x01\x02\x03\x04\x05\x06\x07\x08\x02\x09\x05\x01s\x00", "a value of module"),
     ];
     let valkey: &[(&[u8], &str)] = &[(b"\x17\x01a\x02\x01p\x01\x01f\x01v\x01q\x00", "a path hash")];
-    // Template 5 has two fields.
-    for (head, values) in [(&b"REDIS0017\xf2\x05\x02\x01f\x02gg"[..], redis), (b"VALKEY082", valkey)] {
+    for (head, values) in [(&b"REDIS0017"[..], redis), (b"VALKEY082", valkey)] {
         for (value, what) in values {
             let bytes = [head, value, b"\x00\x01k\x01v\xff", &[0; 8]].concat();
             for step in [1, bytes.len()] {
@@ -876,7 +870,7 @@ fn values_that_cannot_be_held_are_passed_over() {
         }
     }
     // A compressed string that is shorter than it says.
-    for head in [&b"\x1e\x01a"[..], b"\x07\x01a\x81\x01\x02\x03\x04\x05\x06\x07\x08\x05"] {
+    for head in [&b"\x21\x01a\x09"[..], b"\x07\x01a\x81\x01\x02\x03\x04\x05\x06\x07\x08\x05"] {
         let bytes = [b"REDIS0017", head, b"\xc3\x02\x09\x00x\x00\x01k\x01v\xff", &[0; 8]].concat();
         assert!(
             matches!(load_skipping(&bytes, 99), Err(RdbError::Corrupt { what, .. }) if what.contains("expand"))

@@ -6,7 +6,6 @@
 /// What a value of such a type is.
 pub(super) fn value(number: u8, is_valkey: bool) -> String {
     let what = match (is_valkey, number) {
-        (false, 29..=32) => "a hash with a shared template of its fields",
         (false, 33) => "a roaring bitmap",
         (false, 34 | 35) | (true, 24) => "a set of which members expire",
         (false, 36) => "a rate limiter (GCRA)",
@@ -30,7 +29,6 @@ pub(super) fn at_key(key: &[u8], what: &str, can_skip: bool) -> String {
 pub(super) fn mark(number: u8, is_valkey: bool) -> String {
     let what = match (is_valkey, number) {
         (false, 241) => "a key that is never evicted",
-        (false, 242) => "a template of fields that hashes share",
         (false, 243) => "metadata of a module at a key",
         (true, 242) => "writes that came during the save",
         (true, 243) => "a slot that is being imported",

@@ -1,6 +1,6 @@
 //! The numbers in the files of RediSearch, with the words of FT.CREATE that they stand for.
 
-/// Versions of the layout: the oldest that is read (RediSearch 2.0), those that changed it, and the newest (8.10).
+/// Versions of the layout: the oldest that is read (RediSearch 2.0), those that changed it, and the newest (8.12).
 pub mod version {
     pub const OLDEST: u64 = 17;
     pub const PATHS: u64 = 18;
@@ -10,7 +10,9 @@ pub mod version {
     pub const WRITTEN: u64 = 23;
     pub const INDEX_ALL: u64 = 24;
     pub const NO_CAPACITY: u64 = 25;
-    pub const NEWEST: u64 = 27;
+    pub const RERANK: u64 = 27;
+    pub const COMPRESSION: u64 = 28;
+    pub const NEWEST: u64 = 28;
 }
 
 pub const BEFORE_KEYS: u64 = 1;

@@ -194,7 +194,11 @@ impl<'a> Items<'a> {
         };
         // EPSILON and RERANK.
         self.skip(!has_capacity)?;
-        self.skip(kind == algorithm::HNSW && self.version >= version::NEWEST)?;
+        self.skip(kind == algorithm::HNSW && self.version >= version::RERANK)?;
+        // COMPRESSION and TRAINING_THRESHOLD. Vectors keep their precision here.
+        for _ in 0..2 {
+            self.skip(kind == algorithm::HNSW && self.version >= version::COMPRESSION)?;
+        }
         Some(format!("HNSW 12 {common} M {links} EF_CONSTRUCTION {to_link} EF_RUNTIME {effort}"))
     }
 }
