@@ -260,3 +260,43 @@ fn a_full_sync_fails_unless_the_snapshot_is_whole() {
         }
     }
 }
+
+/// With the key `new`, and search indexes in layout 99.
+const NEWER_INDEXES: &[u8] =
+    b"REDIS0017\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x63\x02\x02\x02\x01\x00\x00\x03new\x01v\xff\0\0\0\0\0\0\0\0";
+
+#[test]
+fn a_replica_keeps_its_data_if_it_cannot_load_the_snapshot() {
+    let unloadable: [(&[u8], &str); 5] = [
+        (b"REDIS0017\x21\x04bits\x01\x01b\xff\0\0\0\0\0\0\0\0", "the key 'bits' holds a roaring bitmap"),
+        (b"REDIS0009\xfe\x20\x00\x01k\x01v\xff\0\0\0\0\0\0\0\0", "raise 'databases'"),
+        (b"REDIS0010\xf5\x04#!js\xff\0\0\0\0\0\0\0\0", "a function library"),
+        (b"REDIS0009\x00\x01k\x01v\xff12345678", "CRC error"),
+        (NEWER_INDEXES, "version 99"),
+    ];
+    for way in ["disabled", "swapdb"] {
+        let replica = Server::start(&["--repl-diskless-load", way, "--workers", "1"]);
+        let mut client = replica.client();
+        client.ok("SET old 1");
+        for (snapshot, reason) in unloadable {
+            let before = replica.log().len();
+            let _link = send_snapshot(&mut client, snapshot);
+            eventually(reason, || replica.log()[before..].contains(reason));
+            eventually("the old data are served", || client.run("KEYS *") == "old");
+        }
+        client.ok("CONFIG SET rdb-skip-unknown yes");
+        let _link = send_snapshot(&mut client, NEWER_INDEXES);
+        eventually("the rest is loaded", || client.info("master_link_status") == "up");
+        assert_eq!([client.run("KEYS *"), client.info("unexpected_error_replies")], ["new", "1"]);
+    }
+}
+
+#[test]
+fn a_file_whose_indexes_cannot_be_read_stops_the_start_unless_they_may_be_skipped() {
+    let mut server = Server::stopped();
+    std::fs::write(server.dir.join("dump.rdb"), NEWER_INDEXES).unwrap();
+    let (_, log) = server.restart_to_fail(&[]);
+    assert!(log.contains("version 99") && log.contains("'rdb-skip-unknown yes'"), "{log}");
+    server.restart(&["--rdb-skip-unknown", "yes"]);
+    assert_eq!([server.run("GET new"), server.info("unexpected_error_replies")], ["v", "1"]);
+}

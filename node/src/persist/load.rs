@@ -3,6 +3,7 @@
 //! Invariant: what is wrong with a file is said with its name, and ends the start; nothing is served from half a file.
 
 use super::aof_files::{Found, LogFiles};
+use super::foreign::Indexes;
 use super::key_batch::{Inserted, KeyBatch, Target, delay};
 use super::replay::{Applier, ApplyError};
 use super::thin_base;
@@ -20,7 +21,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::aof::{AofError, AofOptions, Part, UNITS_MAX, load_batches};
-use storage::rdb::{Decoder, Event, LoadOptions, Packed, RdbError, Section};
+use storage::rdb::{Decoder, Event, KEYS_AUX, LoadOptions, Packed, RdbError, Section};
 use storage::{GateReader, Keyspace};
 
 /// Bytes read from a file at a time.
@@ -154,7 +155,7 @@ impl<E: Env> RdbLoader<E> {
         options.skips_unknown &= !self.keys.shared.settings().is_cluster;
         RdbLoader { decoder: Decoder::new(options).at_scale(self.keys.shared.env.scale()), ..self }
     }
-    /// Keys of the file that were not loaded: they were empty, or `rdb-skip-unknown` allowed it.
+    /// Keys and indexes of the file that were not loaded: they were empty, or `rdb-skip-unknown` allowed it.
     pub(crate) fn left_out(&self) -> u64 {
         self.keys.into.left_out
     }
@@ -195,7 +196,7 @@ impl<E: Env> RdbLoader<E> {
     }
 }
 
-fn load_options<E: Env>(shared: &Shared<E>) -> LoadOptions {
+pub(super) fn load_options<E: Env>(shared: &Shared<E>) -> LoadOptions {
     let settings = shared.settings();
     LoadOptions {
         thresholds: settings.engine.thresholds.clone(),
@@ -230,6 +231,10 @@ struct Into {
     left_out: u64,
     /// The head of the file names the store of this node.
     is_of_own_store: bool,
+    /// The file has had a field that only Shoal writes, and all of its files have.
+    has_own_end: bool,
+    /// Bytes of the file that are read.
+    offset: u64,
 }
 
 /// Whether several threads load. With `cold-dir` one thread does, and makes room after every few keys.
@@ -264,6 +269,8 @@ impl<E: Env> KeyLoader<E> {
                 loaded: Loaded::default(),
                 left_out: 0,
                 is_of_own_store: false,
+                has_own_end: false,
+                offset: 0,
             },
         }
     }
@@ -285,6 +292,7 @@ impl<E: Env> KeyLoader<E> {
             let Some(found) = found else { return self.insert(None) };
             let other = self.batch.add(self.into.keyspace(&self.shared), found);
             if other.is_some() || self.batch.is_full() {
+                self.into.offset = decoder.offset();
                 self.insert(other)?;
             }
         }
@@ -350,6 +358,16 @@ impl Into {
         self.beside.as_ref().map_or(&*shared.engine.keyspace, |beside| &beside.keyspace)
     }
 
+    /// Whether Shoal has written the base of a log. Its first releases are known by the history, which Redis does not name there.
+    fn is_own_base(&self) -> bool {
+        self.has_own_end || self.loaded.is_log_base && self.loaded.replid.is_some()
+    }
+
+    /// Shows in INFO what was left out.
+    fn count_left_out<E: Env>(&self, shared: &Shared<E>) {
+        shared.replication.dropped.fetch_add(self.left_out, Ordering::Relaxed);
+    }
+
     fn take_index<E: Env>(&mut self, shared: &Shared<E>, definition: Vec<u8>) {
         match &mut self.beside {
             Some(beside) => beside.indexes.push(definition),
@@ -379,15 +397,15 @@ impl Into {
                 }
             }
             Event::Search(_) if self.has_own_indexes => {}
-            Event::Search(data) => match search::files::definitions_of(&data) {
-                Ok(all) if !all.is_empty() && shared.settings().is_cluster => {
-                    tracing::warn!("A cluster takes no indexes or dictionaries from a file: make them again");
+            Event::Search(data) => {
+                let Indexes { definitions, left_out } = Indexes::read(shared, &data, self.offset)?;
+                definitions.into_iter().for_each(|definition| self.take_index(shared, definition));
+                for what in left_out {
+                    self.left_out += 1;
+                    tracing::warn!("Left out of the snapshot: {what}");
                 }
-                Ok(all) => all.into_iter().for_each(|definition| self.take_index(shared, definition)),
-                Err(error) => {
-                    tracing::error!("Indexes are left out, make them again with FT.CREATE: {error}")
-                }
-            },
+            }
+            Event::Aux(name, _) if name == KEYS_AUX => self.has_own_end = true,
             Event::Aux(name, value) if name == thin_base::IDENTITY_AUX => {
                 self.is_of_own_store =
                     thin_base::identity(shared).is_some_and(|own| own.to_string().as_bytes() == value);
@@ -448,6 +466,7 @@ pub fn load_index<E: Env>(shared: &Shared<E>, definition: &[u8]) {
     }
     let (seed, now_ms) = (shared.engine.keyspace.hash(b"search"), shared.env.now().wall.0);
     if let Err(error) = shared.engine.search.load(definition, seed, now_ms) {
+        shared.replication.dropped.fetch_add(1, Ordering::Relaxed);
         tracing::error!("An index is left out, make it again with FT.CREATE: {error}");
     }
 }
@@ -486,6 +505,7 @@ pub fn load_rdb<E: Env>(shared: &Arc<Shared<E>>, rule: LoadRule) -> Result<Optio
             Err(e) => return Err(RdbError::Io(e).into()),
         }
         if loader.decoder.is_ended() {
+            loader.keys.into.count_left_out(shared);
             return Ok(Some(loader.keys.into.loaded));
         }
     }
@@ -642,7 +662,9 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
             Part::Units(units) => {
                 units.iter().for_each(|_| delay(shared));
                 applier.read_ahead(units);
-                applier.apply_units(units)?;
+                // A write of Shoal's own log has failed in its earlier life too, as at a replica that skips such writes.
+                applier.stop_at_failed_writes(!settings.is_unknown_skipped && !keys.into.is_own_base());
+                applier.apply_units(units).map_err(|error| with_remedy(error, &applier))?;
                 keys.make_room();
             }
             Part::Read(bytes) => _ = progress.loaded.fetch_add(bytes, Ordering::Relaxed),
@@ -659,10 +681,21 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
         tracing::warn!("AOF {path} loaded anyway because aof-load-truncated is enabled");
         tracing::warn!("Truncating the AOF {path} at offset {}", tail.valid);
     }
+    keys.into.count_left_out(shared);
     let mut status = shared.persist.status();
     status.loaded_keys = keys.into.loaded.keys;
     drop(status);
     Ok(keys.into.loaded)
+}
+
+/// Says how to load the rest of a log with a command that is unknown, or fails.
+fn with_remedy<E: Env>(error: ApplyError, applier: &Applier<E>) -> ApplyError {
+    if !applier.has_failed_write() && !matches!(error, ApplyError::Unknown(_)) {
+        return error;
+    }
+    ApplyError::Command(format!(
+        "{error}. To load the rest without what it wrote, set 'rdb-skip-unknown yes'"
+    ))
 }
 
 /// Puts what the log holds in the place of all data. The log is durable up to the feed's end, and there are no writes.

@@ -128,6 +128,11 @@ impl<E: Env> Applier<E> {
         Applier { ends_at_failures: true, ..self }
     }
 
+    /// The same for [`Applier::apply_units`].
+    pub(super) fn stop_at_failed_writes(&mut self, stops: bool) {
+        self.errors.is_copy = stops;
+    }
+
     /// The database that is selected.
     pub fn db(&self) -> u16 {
         self.session.db
@@ -146,7 +151,7 @@ impl<E: Env> Applier<E> {
     }
     /// The stream has ended at a write that failed, or that this node does not know.
     pub(crate) fn has_failed_write(&self) -> bool {
-        self.errors.has_failed_write
+        self.errors.failed_write.is_some()
     }
     /// Bytes that came and belong to no whole unit yet.
     pub fn pending_bytes(&self) -> usize {
@@ -181,14 +186,26 @@ impl<E: Env> Applier<E> {
     pub fn apply_units(&mut self, units: &Units<'_>) -> Result<(), ApplyError> {
         let (len, len_min) = (units.iter().size_hint().0, self.shared.env.scale().of(PART_UNITS_MIN));
         let division = self.division();
-        let Applier { shared, pool, .. } = self;
+        let Applier { shared, pool, errors, .. } = self;
+        let skips_unknown = shared.settings().is_unknown_skipped;
         let part_len = len.div_ceil(shared.inboxes.len()).max(len_min);
         let plan_part = |_, start: &usize| {
             let mut plan = Plan::with_capacity(part_len.min(len));
-            let planned = units.iter().skip(*start).take(part_len).try_for_each(|unit| match unit.len() {
-                1 => plan.push(&shared.engine, unit.commands().flatten(), unit.raw()),
-                _ => plan.push_transaction(&shared.engine, unit.commands(), b""),
+            let mut unknown = Vec::new();
+            let planned = units.iter().skip(*start).take(part_len).try_for_each(|unit| {
+                let pushed = match unit.len() {
+                    1 => plan.push(&shared.engine, unit.commands().flatten(), unit.raw()),
+                    _ => plan.push_transaction(&shared.engine, unit.commands(), b""),
+                };
+                match pushed {
+                    Err(ApplyError::Unknown(why)) if skips_unknown => {
+                        unknown.push(why);
+                        plan.push_dropped(&shared.engine, unit.commands(), b"")
+                    }
+                    pushed => pushed,
+                }
             });
+            let planned = planned.map(|()| unknown);
             if len > part_len {
                 division.divide(&mut plan);
             }
@@ -203,7 +220,15 @@ impl<E: Env> Applier<E> {
             parts.iter().position(|(_, planned)| planned.is_err()).map_or(parts.len(), |at| at + 1),
         );
         let (plans, planned): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
-        self.run_parts(plans, &mut |_| {}).and(planned.into_iter().collect())
+        for why in planned.iter().flatten().flatten() {
+            if errors.add(why, true) {
+                let why = crate::observe::user_data::shown(why);
+                tracing::warn!(
+                    "A command of the append only file is left out, with its transaction if it has one: {why}"
+                );
+            }
+        }
+        self.run_parts(plans, &mut |_| {}).and(planned.into_iter().try_for_each(|part| part.map(drop)))
     }
 
     /// Runs plans that follow one another.
@@ -225,9 +250,8 @@ fn is_copy(settings: &NodeSettings) -> bool {
 }
 
 fn report_unknown(errors: &mut Failures, why: &str, is_transaction: bool) {
-    errors.has_failed_write |= errors.is_copy;
-    if errors.add() {
-        let why = crate::observe::user_data::shown(why);
+    let why = crate::observe::user_data::shown(why);
+    if errors.add(why, true) {
         let (what, count) = (if is_transaction { "whole transaction" } else { "command" }, errors.count);
         tracing::error!(
             "== CRITICAL == This replica is sending an error to its master: '{why}' (unexpected error {count}). What the {what} wrote is missing here: upgrade this replica to a release that knows it, and let it sync again"

@@ -1,7 +1,8 @@
 //! Takes a full sync in, in one of three ways (`repl-diskless-load`, as in Redis 7.0).
 //!
 //! `disabled`: the snapshot goes to a file; when that has come whole, the old data go and the file is loaded. A file and not
-//! the old tables beside the new ones, since this is the way that needs no memory for both. `on-empty-db`: where there
+//! the old tables beside the new ones, since this is the way that needs no memory for both. The file of
+//! another kind of server is first read on trial, so that the old data stay if it cannot be loaded. `on-empty-db`: where there
 //! are no keys the snapshot is loaded as it comes. `swapdb`: it is loaded as it comes into a keyspace of its own, which
 //! then takes the place of the old one; until then the old data stay, and are served if they are an earlier state of
 //! the same history.
@@ -17,7 +18,7 @@ use crate::cold::loading::wait_for_room;
 use crate::config::DisklessLoad;
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
-use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader, SyncedLog};
+use crate::persist::{self, Beside, LoadError, LoadRule, RdbLoader, SyncedLog, TrialLoad};
 use crate::shared::{Shared, Thread};
 use engine::feeds::Feeds;
 use engine::script::library::RestorePolicy;
@@ -99,11 +100,22 @@ async fn by_file<E: Env>(
     let claim = shared.persist.claims.claim(FILE).await;
     let file = TemporaryFile::new(&shared.env, claim.path().into());
     store(shared, wire, length, claim).await?;
+    let say_failed = |error: &LinkEnd| {
+        tracing::warn!("Failed trying to load the MASTER synchronization DB from disk: {error}");
+    };
+    let is_other_server = !shared.settings().is_cluster && shared.replication.state().link.level.is_none();
+    if is_other_server && !shared.engine.keyspace.is_empty() {
+        tracing::info!("MASTER <-> REPLICA sync: Checking the snapshot before the old data are flushed");
+        let mut trial = TrialLoad::new(shared);
+        read_file(shared, wire, &file, |piece, is_last| trial.push(piece, is_last))
+            .await
+            .inspect_err(say_failed)?;
+    }
     let mut loading = Loading::begin(shared).await;
     tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
-    let loader = load_file(shared, wire, &file).await.inspect_err(|error| {
-        tracing::warn!("Failed trying to load the MASTER synchronization DB from disk: {error}");
-    })?;
+    let mut loader = RdbLoader::new(shared, RULE).of_primary();
+    let take = |piece: &[u8], is_last| push(&mut loader, piece, is_last).map(drop);
+    read_file(shared, wire, &file, take).await.inspect_err(say_failed)?;
     if shared.settings().is_cluster {
         loading.log = keep_as_base(shared, &file, &loader, history.1).await;
     } else {
@@ -113,15 +125,16 @@ async fn by_file<E: Env>(
     loading.finish(&loader, history)
 }
 
-async fn load_file<E: Env>(
+/// `take` gets the pieces of the file, and whether each is the last.
+async fn read_file<E: Env>(
     shared: &Arc<Shared<E>>,
     wire: &mut Connection<E::Stream>,
     file: &TemporaryFile,
-) -> Result<RdbLoader<E>, LinkEnd> {
+    mut take: impl FnMut(&[u8], bool) -> Result<(), LoadError>,
+) -> Result<(), LinkEnd> {
     let len = shared.env.disk().len(&file.path).map_err(LinkEnd::Io)?;
     let progress = &shared.persist.progress;
     progress.begin(shared.env.now().wall.0 / 1000, len);
-    let mut loader = RdbLoader::new(shared, RULE).of_primary();
     let mut said = Progress::loading(shared);
     let mut at = 0;
     while at < len {
@@ -138,14 +151,13 @@ async fn load_file<E: Env>(
             return Err(LinkEnd::Io(io::ErrorKind::UnexpectedEof.into()));
         }
         at += piece.len() as u64;
-        push(&mut loader, &piece, false)?;
+        take(&piece, false).map_err(link_end)?;
         progress.loaded.store(at, Ordering::Relaxed);
         said.say(wire).await?;
         wait_for_room(shared, || false).await;
         tokio::task::yield_now().await;
     }
-    push(&mut loader, &[], true)?;
-    Ok(loader)
+    take(&[], true).map_err(link_end)
 }
 
 /// A replica of a cluster may be promoted as soon as it has the data. The file becomes the base of its append-only file before that,
@@ -380,15 +392,18 @@ fn begin_history<E: Env>(shared: &Shared<E>, (replid, offset): (ReplId, Offset))
     shared.stats_of(Thread::Stream).dirty.add(1);
 }
 
-fn push<E: Env>(loader: &mut RdbLoader<E>, bytes: &[u8], is_last: bool) -> Result<bool, LinkEnd> {
-    let pushed = match is_last {
+fn push<E: Env>(loader: &mut RdbLoader<E>, bytes: &[u8], is_last: bool) -> Result<bool, LoadError> {
+    match is_last {
         false => loader.push(bytes),
         true => loader.push_last(bytes).map(|()| true),
-    };
-    pushed.map_err(|error| match error {
+    }
+}
+
+fn link_end(error: LoadError) -> LinkEnd {
+    match error {
         LoadError::Rdb(RdbError::Unsupported { what, .. }) => LinkEnd::Unreadable(what),
         error => LinkEnd::Protocol(error.to_string()),
-    })
+    }
 }
 
 /// Loads all that comes.
@@ -418,7 +433,7 @@ async fn load<E: Env>(
             Length::Bytes(n) => *n == received,
             Length::Mark(mark) => end.is_in(&bytes, mark),
         };
-        let is_ended = push(&mut loader, &bytes[..of_file], is_last)?;
+        let is_ended = push(&mut loader, &bytes[..of_file], is_last).map_err(link_end)?;
         wire.give_back(&bytes[of_file..]);
         progress.received(received);
         shared.persist.progress.loaded.store(received, Ordering::Relaxed);

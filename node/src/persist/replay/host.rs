@@ -4,6 +4,7 @@ use super::{ApplyError, ERRORS_LOGGED_MAX, selected};
 use crate::client::pubsub::Space;
 use crate::config::NodeSettings;
 use crate::env::Env;
+use crate::observe::user_data::shown;
 use crate::shared::Shared;
 use crate::shared::batch_state::BatchState;
 use engine::execute::decision;
@@ -42,6 +43,39 @@ pub(super) fn batch_state<'a, E: Env>(shared: &Shared<E>, settings: &'a NodeSett
     }
 }
 
+/// A command that was answered with an error.
+pub(super) struct Failure {
+    /// The command, its key and the error.
+    text: String,
+    lacks_value: bool,
+    is_write: bool,
+}
+
+impl Failure {
+    #[cold]
+    pub fn new(spec: &Spec, args: Args, out: &Reply) -> Failure {
+        let (reply, unreadable) = (out.as_bytes(), format!("-{}", Error::Unreadable));
+        let lines = || reply.split(|byte| *byte == b'\n');
+        // That of EXEC is among the replies of its commands.
+        let error = lines().find(|line| line.starts_with(b"-")).unwrap_or(reply);
+        let show = |bytes: &[u8]| {
+            let text = String::from_utf8_lossy(&bytes[..bytes.len().min(200)]);
+            shown(text.trim_end()).replace(['\r', '\n'], " ")
+        };
+        let key = spec.key_positions(args).and_then(|places| places.first().copied());
+        let key = key.map_or(String::new(), |place| format!(" on the key '{}'", show(args[place])));
+        Failure {
+            text: format!(
+                "'{}' failed{key} although it succeeded where it came from: {}",
+                spec.full_name,
+                show(error)
+            ),
+            lacks_value: lines().any(|line| line.starts_with(unreadable.as_bytes())),
+            is_write: !spec.has(flag::PUBSUB),
+        }
+    }
+}
+
 /// Commands that were unknown, or answered with an error.
 pub(super) struct Failures {
     pub count: u64,
@@ -49,55 +83,47 @@ pub(super) struct Failures {
     total: Arc<AtomicU64>,
     /// One needed a value that cannot be read from flash. No unit counts as carried out from then on.
     pub lacks_value: bool,
-    /// The same for any write that fails, where the node is to be a copy of its primary.
+    /// The same holds for any write that fails, since the node is to be a copy of its primary or its file.
     pub is_copy: bool,
-    pub has_failed_write: bool,
+    /// What is wrong with the first such write.
+    pub failed_write: Option<String>,
 }
 
 impl Failures {
     pub fn new<E: Env>(shared: &Shared<E>) -> Failures {
         let total = shared.replication.dropped.clone();
-        Failures { count: 0, total, lacks_value: false, is_copy: false, has_failed_write: false }
+        Failures { count: 0, total, lacks_value: false, is_copy: false, failed_write: None }
     }
 
     #[inline]
     pub fn has_stopped(&self) -> bool {
-        self.lacks_value || self.has_failed_write
+        self.lacks_value || self.failed_write.is_some()
     }
 
     /// `Err`: why the stream goes no further.
     pub fn check(&self) -> Result<(), ApplyError> {
-        match (self.lacks_value, self.has_failed_write) {
-            (true, _) => Err(ApplyError::Unreadable),
-            (_, true) => Err(ApplyError::Command(
-                "a write of the primary has failed here, so this replica makes a full sync".into(),
-            )),
-            _ => Ok(()),
+        match &self.failed_write {
+            _ if self.lacks_value => Err(ApplyError::Unreadable),
+            Some(text) => Err(ApplyError::Command(text.clone())),
+            None => Ok(()),
+        }
+    }
+
+    pub fn report(&mut self, failure: Failure) {
+        self.lacks_value |= failure.lacks_value;
+        if self.add(&failure.text, failure.is_write && !self.lacks_value) {
+            tracing::warn!("{} (unexpected error {})", failure.text, self.count);
         }
     }
 
     /// Counts one more. Returns whether it is to be logged: it is one of the first, or their number has doubled.
-    pub fn add(&mut self) -> bool {
+    pub fn add(&mut self, text: &str, is_write: bool) -> bool {
+        if self.is_copy && is_write {
+            self.failed_write.get_or_insert_with(|| text.into());
+        }
         self.count += 1;
         self.total.fetch_add(1, Ordering::Relaxed);
         self.count <= ERRORS_LOGGED_MAX || self.count.is_power_of_two()
-    }
-}
-
-/// Counts a command that failed, and logs it if it is one of the first.
-pub(super) fn report(errors: &mut Failures, spec: &Spec, out: &Reply) {
-    let unreadable = format!("-{}", Error::Unreadable);
-    errors.lacks_value |=
-        out.as_bytes().split(|byte| *byte == b'\n').any(|line| line.starts_with(unreadable.as_bytes()));
-    errors.has_failed_write |= errors.is_copy && !errors.lacks_value && !spec.has(flag::PUBSUB);
-    if errors.add() {
-        let reply = String::from_utf8_lossy(&out.as_bytes()[..out.len().min(200)]).into_owned();
-        tracing::warn!(
-            "'{}' failed although it succeeded where it came from (unexpected error {}): {}",
-            spec.full_name,
-            errors.count,
-            crate::observe::user_data::shown(reply.trim_end())
-        );
     }
 }
 
@@ -152,6 +178,8 @@ impl<E: Env> Host for StreamHost<'_, E> {
                 }
                 out.ok();
             }
+            // Redis and Valkey tell their replicas of an atomic slot migration. Its keys come and go by other commands.
+            ("cluster|syncslots", _) => out.ok(),
             // REPLCONF GETACK: a question of the primary, which stands in its stream.
             ("ping" | "replconf", _) => out.simple("PONG"),
             (name, _) => {

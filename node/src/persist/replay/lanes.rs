@@ -5,7 +5,7 @@
 //! stretch, and a node that loads its log serves nobody.
 //! Invariant: while clients wait for that lock, only commands run that take little time.
 
-use super::host::{Nobody, StreamHost, batch_state, report};
+use super::host::{Failure, Nobody, StreamHost, batch_state};
 use super::plan::{Plan, Unit};
 use super::run::{PREFETCHED, Progress, look_at_link, run_unit};
 use super::side_threads::PAUSE;
@@ -202,7 +202,7 @@ impl<E: Env> Applier<E> {
         let (state, seed) = (batch_state(shared, &settings), local.rng.next_u64());
         let failures =
             pool.map(shared, lanes, |thread, lane| run_lane(shared, &state, thread, seed, db_of, lane));
-        failures.iter().flatten().for_each(|(spec, reply)| report(errors, spec, reply));
+        failures.into_iter().flatten().for_each(|failure| errors.report(failure));
         errors.check()?;
         then();
         Ok(true)
@@ -268,7 +268,7 @@ fn run_lane<E: Env>(
     seed: u64,
     db_of: &dyn Fn(usize) -> u16,
     lane: &Lane<'_>,
-) -> Vec<(&'static Spec, Reply)> {
+) -> Vec<Failure> {
     // No long command runs on a side thread meanwhile, so their counters are free.
     let stats = super::side_threads::stats(shared, thread);
     let (mut local, mut host) = (Local::new(seed, Arc::new(Nobody)), StreamHost::new(shared));
@@ -302,7 +302,7 @@ fn run_lane<E: Env>(
             }
             session.leave_lock_queue();
             if stats.errors.get() > failed {
-                failures.push((spec, std::mem::replace(&mut out, Reply::new(false))));
+                failures.push(Failure::new(spec, plan.args(&plan.units[at]), &out));
             }
         }
     }

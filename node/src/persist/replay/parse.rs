@@ -135,14 +135,8 @@ impl Parser {
                 // A stream goes on behind commands of a later release, as in Redis.
                 Err(ApplyError::Unknown(why)) => {
                     self.unknown.push((why, transaction.is_some()));
-                    // What follows a dropped transaction is meant for the database that it has selected.
-                    let is_select = |spans: &&Vec<Span>| matches!(&spans[..], [name, _] if of(name).eq_ignore_ascii_case(b"SELECT"));
-                    match transaction.iter().flatten().rfind(is_select) {
-                        Some(select) => {
-                            plan.push_transaction(engine, [select.iter().map(of)].into_iter(), raw)?
-                        }
-                        None => plan.push_passed(std::iter::empty(), raw),
-                    }
+                    let commands = transaction.iter().flatten().map(|spans| spans.iter().map(of));
+                    plan.push_dropped(engine, commands, raw)?;
                 }
                 pushed => pushed?,
             }

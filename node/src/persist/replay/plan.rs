@@ -86,6 +86,22 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
+    /// Adds a unit that is dropped. What follows is meant for the database that it has selected.
+    pub fn push_dropped(
+        &mut self,
+        engine: &Engine,
+        commands: impl Iterator<Item = impl Iterator<Item = &'a [u8]>>,
+        raw: &'a [u8],
+    ) -> Result<(), ApplyError> {
+        let is_select =
+            |args: &Vec<&[u8]>| matches!(args[..], [name, _] if name.eq_ignore_ascii_case(b"SELECT"));
+        match commands.map(Vec::from_iter).filter(is_select).last() {
+            Some(select) => self.push_transaction(engine, [select.into_iter()].into_iter(), raw)?,
+            None => self.push_passed(std::iter::empty(), raw),
+        }
+        Ok(())
+    }
+
     /// Adds bytes that are only passed on.
     pub fn push_passed(&mut self, args: impl Iterator<Item = &'a [u8]>, raw: &'a [u8]) {
         let (args, keys) = (self.add_args(args), self.keys.len()..self.keys.len());

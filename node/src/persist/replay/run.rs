@@ -1,7 +1,7 @@
 //! Runs the units of a plan in order: short commands by the fast path, long ones on side threads, a few under the exclusive global lock.
 //! Long stretches of short commands go to [`super::lanes`].
 
-use super::host::{Failures, StreamHost, batch_state, report};
+use super::host::{Failure, Failures, StreamHost, batch_state};
 use super::plan::Plan;
 use super::side_threads::{Job, PAUSE};
 use super::{Applied, Applier, ApplyError, selected};
@@ -169,7 +169,9 @@ impl<E: Env> Applier<E> {
                         continue;
                     }
                     Outcome::Busy(_) | Outcome::NeedsGate | Outcome::Later => break,
-                    _ if stats.errors.get() > failed => report(errors, spec, out),
+                    _ if stats.errors.get() > failed => {
+                        errors.report(Failure::new(spec, plan.args(unit), out))
+                    }
                     _ => {}
                 }
             } else if marks::is_mark(plan.args(unit)) {
@@ -211,7 +213,7 @@ impl<E: Env> Applier<E> {
         let (spec, failed) = (unit.spec.expect("it has asked for the lock"), stats.errors.get());
         execute(&mut context, &mut self.session, &Ok(spec), progress.plan.args(unit), None, &mut self.out);
         if stats.errors.get() > failed {
-            report(&mut self.errors, spec, &self.out);
+            self.errors.report(Failure::new(spec, progress.plan.args(unit), &self.out));
         }
         progress.dbs.push(self.session.db);
         progress.tell(None, &self.errors);

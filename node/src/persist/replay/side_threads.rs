@@ -4,7 +4,7 @@
 //! client: the result, and all that clients can read meanwhile, is that of one command after the other.
 //! Invariant: the stream's thread holds the global lock shared while one of these threads works.
 
-use super::host::{Failures, StreamHost, batch_state, local, report};
+use super::host::{Failure, Failures, StreamHost, batch_state, local};
 use crate::env::Env;
 use crate::shared::{Shared, Thread};
 use crossbeam::channel::{Receiver, Sender, unbounded};
@@ -27,11 +27,7 @@ pub(super) struct Job {
 
 enum Event {
     Reserved,
-    /// With the reply, if that is an error.
-    Done {
-        unit: usize,
-        failure: Option<(&'static Spec, Reply)>,
-    },
+    Done { unit: usize, failure: Option<Failure> },
 }
 
 pub(super) struct SideThreads {
@@ -95,7 +91,9 @@ impl SideThreads {
             return true;
         };
         self.running.retain(|running| running.unit != unit);
-        failure.into_iter().for_each(|(spec, reply)| report(errors, spec, &reply));
+        if let Some(failure) = failure {
+            errors.report(failure);
+        }
         false
     }
 }
@@ -125,5 +123,8 @@ fn run<E: Env>(shared: &Shared<E>, index: usize, local: &mut Local, job: &Job, e
             _ => break super::host::refuse_unfinished(stats, &mut out),
         }
     }
-    tell(Event::Done { unit: job.unit, failure: (stats.errors.get() > errors).then_some((job.spec, out)) });
+    tell(Event::Done {
+        unit: job.unit,
+        failure: (stats.errors.get() > errors).then(|| Failure::new(job.spec, &args, &out)),
+    });
 }

@@ -93,6 +93,8 @@ fn conclude(
             update.store(cx, cx.args[1], old, event);
             cx.out.ok();
         }
+        // Redis 8.12 makes the missing parents with `json-auto-create-deep-paths`, and replicates the command as it was sent.
+        None if cx.keys.is_replayed => return Err(Error::text("ERR The path has no parent in the document")),
         None => cx.out.null(),
     }
     Ok(())
