@@ -428,7 +428,10 @@ fn the_file_of_a_full_sync_does_not_take_the_place_of_the_backup() {
 #[test]
 fn old_objects_are_deleted_and_each_base_equals_its_replay() {
     let place = Place::new();
-    let server = sending(&place, &["--backup-base-every", "1", "--backup-keep", "1"]);
+    let server = sending(
+        &place,
+        &["--backup-base-every", "1", "--backup-keep", "1", "--enable-protected-configs", "yes"],
+    );
     let (first, mut client) = (place.objects("/base/")[0].clone(), server.client());
     eventually("the first base is deleted", || client.ok("INCR count").as_int().is_some() && !first.exists());
     client.ok("CONFIG SET backup-keep 0");

@@ -20,12 +20,9 @@ pub(crate) fn definitions(config: &Config) -> Vec<Definition> {
     parse(config.get(DIRECTIVE)).expect("checked when it was set")
 }
 
-/// The directive's next value. The lines of a file add up, and an empty one clears.
-pub(super) fn checked(old: &str, text: String, at_start: bool) -> Result<String, String> {
-    parse(&text)?;
-    let is_added = at_start && !old.is_empty() && !text.is_empty();
-    let text = if is_added { format!("{old} {text}") } else { text };
-    parse(&text).map(|_| text)
+/// `Err`: what is wrong with a value of the directive.
+pub(super) fn check(text: &str) -> Result<(), String> {
+    parse(text).map(drop)
 }
 
 /// `Err`: a feed is for a database that the node does not have.
@@ -147,12 +144,5 @@ mod tests {
             let error = parse(text).unwrap_err();
             assert!(error.contains(word), "{text}: {error}");
         }
-    }
-
-    #[test]
-    fn the_lines_of_a_file_add_up() {
-        assert_eq!(checked("stream a", "stream b".into(), true).unwrap(), "stream a stream b");
-        assert_eq!(checked("stream a", "stream b".into(), false).unwrap(), "stream b");
-        assert_eq!(checked("stream a", "".into(), true).unwrap(), "");
     }
 }

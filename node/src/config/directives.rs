@@ -1363,13 +1363,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Milliseconds between two uploads of the backup's log.",
     )),
-    cluster_wide(d(
+    protected(cluster_wide(d(
         "backup-keep",
         Int(0, U32),
         "604800",
         Any,
         "Seconds for which moments stay restorable; 0: nothing is ever deleted.",
-    )),
+    ))),
     protected(d(
         "backup-key-file",
         Text,
@@ -1524,7 +1524,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Bool,
         "no",
         Any,
-        "Leave out keys of a snapshot that hold a type which is not supported, instead of refusing the snapshot.",
+        "Leave out the keys, indexes and commands of a file or a primary that are not supported, instead of refusing all.",
     ),
     d(
         "restore-at",

@@ -152,6 +152,10 @@ fn load_text(
             result.map_err(fail)?;
             continue;
         }
+        if let Some(result) = super::newer::accept(config, &name, &words) {
+            result.map_err(fail)?;
+            continue;
+        }
         if name == "rename-command" {
             let pair = words.try_into().map_err(|_| fail("wrong number of arguments".into()))?;
             config.renames.push(pair);

@@ -9,9 +9,11 @@ mod directives;
 mod file;
 pub(crate) mod graph;
 pub mod host;
+mod lists;
 mod look_alikes;
 pub mod manual;
 mod modules;
+mod newer;
 mod ranges;
 pub mod search;
 mod series;
@@ -247,9 +249,7 @@ impl Config {
         if directive.name == "priority-subnets" {
             crate::client::reserve::Reserve::new(&text, 0).map_err(|why| SetError::Invalid(why.into()))?;
         }
-        if directive.name == changes::DIRECTIVE {
-            text = changes::checked(old, text, at_start).map_err(SetError::Invalid)?;
-        }
+        text = lists::next_value(directive.name, old, text, at_start).map_err(SetError::Invalid)?;
         backup::check(directive.name, &text).map_err(SetError::Invalid)?;
         if directive.change == Change::Repeatable && !at_start && text != old {
             return Err(SetError::Immutable);
@@ -262,6 +262,8 @@ impl Config {
             let note = format!("{} is {text}, the nearest to {} that Shoal takes.", directive.name, words[0]);
             self.notes.insert(directive.name.into(), note);
         }
+        self.notes
+            .extend(lists::note_on_commas(directive.name, &text).map(|note| (directive.name.into(), note)));
         self.values.insert(directive.name, text);
         self.set_memory_limit(self.memory_limit);
         Ok(())

@@ -19,6 +19,23 @@ pub(super) enum Subject {
     Command(usize),
     /// A command with this first argument, in lower case.
     FirstArg(usize, Vec<u8>),
+    /// A command of a newer Redis, or a subcommand of one, in lower case. The rule has no effect here.
+    Missing(String),
+}
+
+/// Commands of Redis 8.10 and 8.12 that Shoal lacks.
+const MISSING: &str = "backup bitconvert bitrangeintarray bitroarop bless bzmove himport saddex sexpire sexpireat spersist spexpire \
+    spexpireat spttl sttl zmove zmovemember";
+
+impl Subject {
+    /// `None`: the name is not that of a missing command.
+    pub fn missing(name: &[u8]) -> Option<Subject> {
+        let name = String::from_utf8(name.to_ascii_lowercase()).ok()?;
+        let (command, sub) = name.split_once('|').unwrap_or((&name, ""));
+        let is_known =
+            MISSING.split(' ').any(|known| known == command) && sub.bytes().all(|c| c.is_ascii_lowercase());
+        is_known.then_some(Subject::Missing(name))
+    }
 }
 
 impl CommandRule {
@@ -29,13 +46,14 @@ impl CommandRule {
             Subject::Category(category) => format!("{sign}@{}", acl::name(*category)),
             Subject::Command(id) => format!("{sign}{}", name(id)),
             Subject::FirstArg(id, first) => format!("{sign}{}|{}", name(id), String::from_utf8_lossy(first)),
+            Subject::Missing(name) => format!("{sign}{name}"),
         }
     }
 
     /// Whether a later rule about a command makes this one void.
     fn is_replaced_by(&self, spec: &Spec) -> bool {
         match &self.subject {
-            Subject::Category(_) => false,
+            Subject::Category(_) | Subject::Missing(_) => false,
             Subject::Command(id) => *id == spec.id || spec.subcommands.iter().any(|sub| sub.id == *id),
             Subject::FirstArg(id, _) => *id == spec.id,
         }

@@ -90,6 +90,7 @@ impl Selector {
     fn word_lens(&self) -> impl Iterator<Item = usize> {
         let rules = self.rules.iter().map(|rule| match &rule.subject {
             Subject::FirstArg(_, first) => first.len(),
+            Subject::Missing(name) => name.len(),
             Subject::Category(_) | Subject::Command(_) => 0,
         });
         let patterns = self.keys.iter().map(|key| &key.pattern).chain(&self.channels);

@@ -197,6 +197,13 @@ impl Selector {
                     self.look_for_all(table);
                     Ok(())
                 }
+                [sign @ (b'+' | b'-'), name @ ..]
+                    if table.by_any_name(name).is_none()
+                        && let Some(subject) = Subject::missing(name) =>
+                {
+                    self.note(subject, *sign == b'+');
+                    Ok(())
+                }
                 [b'+', name @ ..] => {
                     self.allow(table, name)?;
                     self.look_for_all(table);

@@ -318,3 +318,12 @@ fn keys_that_no_argument_names_need_a_selector_of_the_clients_database() {
     let may = |db| user.may_use_any_key_in(db, table.find(&args).unwrap(), &args, crate::spec::key::ACCESS);
     assert_eq!([Some(0), Some(1), None].map(may), [false, true, false]);
 }
+
+#[test]
+fn a_rule_about_a_command_of_a_newer_redis_is_kept_without_effect() {
+    let table = table();
+    let user = user(&table, "+@all +backup -BACKUP +himport|set");
+    assert_eq!(user.root().describe_commands(&table), "+@all -backup +himport|set");
+    let rules = Rules { table: &table, has_all_channels: false };
+    assert!(rules.apply_all(&mut rules.new_user(b"u"), &[b"-backups"]).is_err());
+}
