@@ -322,3 +322,19 @@ fn the_home_region_tells_of_changes_to_a_string_that_it_has_evicted() {
     }
     assert_eq!([eu.run("EXISTS bits"), us.run("GET bits")], ["0", "1"]);
 }
+
+#[test]
+fn a_feed_needs_the_rights_to_its_database_and_its_stream() {
+    let server = Server::shoal(&[]);
+    for (rules, refusal) in [
+        ("~* +@all db=1 (db=0 ~public:* +@all)", "allowed to read all keys"),
+        ("%R~* +@all", "'public:feed', so its user must be allowed XADD there"),
+        ("%R~* ~public:* +config|set +xadd", "OK"),
+    ] {
+        let mut client = server.client();
+        server.client().ok(&format!("ACL SETUSER maker reset on nopass {rules}"));
+        client.ok("AUTH maker x");
+        let reply = set_feeds(&mut client, "stream public:feed");
+        assert!(reply.ends_with(refusal), "{rules}: {reply}");
+    }
+}

@@ -285,3 +285,24 @@ fn info_search_has_sums_over_the_indexes() {
     }
     assert!(!client.run("INFO").contains("search_number_of_indexes"));
 }
+
+#[test]
+fn timeout_spares_a_transfer_and_a_monitor() {
+    let server = Server::start(&["--save", "", "--timeout", "1"]);
+    let (mut monitor, mut uploader, mut sent) = (server.client(), raw(&server), 0);
+    monitor.ok("MONITOR");
+    uploader.write_all(b"*2\r\n$6\r\nEXISTS\r\n$100000\r\n").unwrap();
+    for _ in 0..2 {
+        let mut idle = raw(&server);
+        idle.set_nonblocking(true).unwrap();
+        tests::eventually("an idle client is closed", || {
+            sent += uploader.write(b"k").unwrap();
+            matches!(idle.read(&mut [0]), Ok(0))
+        });
+    }
+    uploader.write_all(&[vec![b'k'; 100_000 - sent], b"\r\n".into()].concat()).unwrap();
+    let mut reply = [0; 4];
+    uploader.read_exact(&mut reply).unwrap();
+    assert_eq!(&reply, b":0\r\n");
+    assert!(monitor.receive_text().contains("EXISTS"));
+}

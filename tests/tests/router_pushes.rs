@@ -133,3 +133,27 @@ fn publish_does_not_overtake_a_subscription_that_waits_for_other_nodes() {
     assert_eq!(publisher.run("PUBLISH new 1"), "1");
     assert_eq!([subscriber.receive_text(), subscriber.receive_text()], ["subscribe new 2", "message new 1"]);
 }
+
+#[test]
+fn bcast_tells_only_of_keys_that_the_user_may_read() {
+    let routers = routers();
+    let mut writer = routers.client(1);
+    routers
+        .nodes
+        .iter()
+        .for_each(|node| _ = node.client().ok("ACL SETUSER app on nopass +@all ~{?}app %W~*"));
+    let mut cache = routers.client(0);
+    cache.ok("AUTH app any");
+    let mut cache = listener(cache, "CLIENT TRACKING ON BCAST");
+    // At the client's node, and at another.
+    for tag in ["{b}", "{a}"] {
+        writer.ok(&format!("MSET {tag}app 1 {tag}secret 1"));
+        writer.ok(&format!("SET {tag}secret 2"));
+        let mut heard = pushes(&mut cache);
+        heard.retain(|push| push != "invalidate (nil)");
+        assert_eq!(heard, [format!("invalidate {tag}app")]);
+    }
+    routers.nodes[0].client().ok("ACL SETUSER app ~{?}secret");
+    writer.ok("SET {a}secret 3");
+    assert_eq!(pushes(&mut cache), ["invalidate {a}secret"]);
+}

@@ -9,6 +9,8 @@
 //! Invariant: while no client tracks keys nothing is remembered, and a command pays one branch.
 
 use super::registry::Client;
+use crate::acl::state::Users;
+use engine::acl::User;
 use engine::execute::session::Tracking as Mode;
 use proto::NodeId;
 use smallvec::SmallVec;
@@ -45,6 +47,20 @@ pub struct Tracker {
     pub prefixes: BTreeSet<Vec<u8>>,
     /// Who should be told instead is gone.
     pub is_broken: AtomicBool,
+    /// Its user, and the epoch of the users at which that was looked up.
+    user: Mutex<Option<(u64, Arc<User>)>>,
+}
+
+impl Tracker {
+    /// Its user as it is now. `None`: that is deleted.
+    pub(crate) fn user(&self, users: &Users) -> Option<Arc<User>> {
+        let (epoch, id) = (users.epoch(), self.client.user_id.load(Ordering::Relaxed));
+        let mut known = proto::lock(&self.user);
+        if known.as_ref().is_none_or(|(at, user)| (*at, user.id) != (epoch, id)) {
+            *known = users.all().into_iter().find(|user| user.id == id).map(|user| (epoch, user));
+        }
+        known.as_ref().map(|(_, user)| user.clone())
+    }
 }
 
 type Part = BTreeMap<Vec<u8>, SmallVec<[u64; 2]>>;
@@ -169,6 +185,7 @@ impl Tracking {
             redirect,
             prefixes: all,
             is_broken: AtomicBool::new(false),
+            user: Mutex::default(),
         };
         if write(&self.clients).insert(client.id, Arc::new(tracker)).is_none() {
             self.count.fetch_add(1, Ordering::Relaxed);

@@ -83,6 +83,18 @@ fn check_feeds<E: Env>(cx: &HostCx<E>, next: &Config) -> Result<(), String> {
             return Err("a feed shows keys to others, so its user must be allowed to read all keys".into());
         }
         let mut streams = (0..feed.id.parts).map(|part| feed.id.stream(part));
+        let xadd = shared.engine.table.declared(b"xadd").expect("it is declared");
+        let is_denied = |key: &Vec<u8>| {
+            let args: [&[u8]; 5] = [b"XADD", key, b"*", b"key", b"value"];
+            cx.session.user().is_some_and(|user| user.check_in(Some(feed.id.db), xadd, &args).is_err())
+        };
+        if let Some(key) = streams.clone().find(is_denied) {
+            let key = from_bytes(&key);
+            return Err(format!(
+                "a feed writes and trims '{}', so its user must be allowed XADD there",
+                key.escape_debug()
+            ));
+        }
         if shared.regions.data.is_on()
             && let Some(key) = streams.find(|key| engine::regions::home_of(&settings, key).is_none())
         {

@@ -150,7 +150,7 @@ fn name_of_link<E: Env>(shared: &Shared<E>, client: u64) -> Option<String> {
         .map(|client| client.text().name.clone())
 }
 
-/// Tells the clients of each prefix of all keys with it, in one message each.
+/// Tells the clients of each prefix of all keys with it that their users may read, in one message each.
 fn broadcast<E: Env>(
     shared: &Shared<E>,
     by: Option<u64>,
@@ -172,7 +172,12 @@ fn broadcast<E: Env>(
         let all: SmallVec<[&[u8]; 4]> = keys.keys().copied().collect();
         let (mut encoded, mut direct) = (Encoded::default(), SmallVec::<[&Client; 32]>::new());
         for tracker in ids.iter().filter_map(|id| trackers.get(id)).filter(|tracker| is_told(tracker)) {
-            if !tracker.is_noloop && !tracker.client.is_listener() {
+            // The router of another node looks at the rights of its clients.
+            let user = tracker.user(&shared.users).filter(|_| !tracker.client.is_listener());
+            let is_readable = |key: &[u8]| {
+                user.as_ref().map_or(tracker.client.is_listener(), |user| user.may_read_key(key))
+            };
+            if !tracker.is_noloop && !tracker.client.is_listener() && all.iter().all(|key| is_readable(key)) {
                 match tracker.redirect == 0 && tracker.client.resp.load(Ordering::Relaxed) == 3 {
                     true => direct.push(&tracker.client),
                     false => send_encoded(shared, tracker, &Message::Keys(&all), &mut encoded),
@@ -188,8 +193,11 @@ fn broadcast<E: Env>(
             let is_skipped = |is_own: bool| {
                 is_own && (link.is_some() || tracker.is_noloop && by == Some(tracker.client.id))
             };
-            let told: Vec<&[u8]> =
-                keys.iter().filter(|(_, is_own)| !is_skipped(**is_own)).map(|(key, _)| *key).collect();
+            let told: Vec<&[u8]> = keys
+                .iter()
+                .filter(|(key, is_own)| !is_skipped(**is_own) && is_readable(key))
+                .map(|(key, _)| *key)
+                .collect();
             if !told.is_empty() {
                 send(shared, tracker, &Message::Keys(&told));
             }

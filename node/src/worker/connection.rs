@@ -147,8 +147,8 @@ pub struct Connection<E: Env> {
     pub partial: RefCell<Option<Box<Partial>>>,
     /// `input` holds complete commands.
     pub has_deferred: Cell<bool>,
-    /// The traffic of a router whose hold is overdue, and when that was first seen.
-    pub(super) hold_look: Cell<(u64, proto::Mono)>,
+    /// Its traffic, and when that was first seen. For `timeout`, and for a router whose hold is overdue.
+    pub(super) traffic_look: Cell<(u64, proto::Mono)>,
     /// It waits for the socket, although commands of its stand in the batch.
     is_listening: Cell<bool>,
     output: RefCell<VecDeque<Output>>,
@@ -228,7 +228,7 @@ impl<E: Env> Connection<E> {
             aside_bytes: Cell::new(0),
             partial: RefCell::default(),
             has_deferred: Cell::new(false),
-            hold_look: Cell::default(),
+            traffic_look: Cell::default(),
             is_listening: Cell::new(false),
             output: RefCell::default(),
             output_bytes: Cell::new(0),

@@ -32,11 +32,17 @@ fn has_abandoned_hold<E: Env>(connection: &Connection<E>, now: Mono) -> bool {
     if since.is_none_or(|since| now.since(since) <= HOLD_MAX) || connection.has_deferred.get() {
         return false;
     }
-    let (traffic, (seen, at)) = (connection.client.traffic(), connection.hold_look.get());
-    if traffic != seen {
-        connection.hold_look.set((traffic, now));
+    silence(connection, now) >= BETWEEN_LOOKS
+}
+
+/// For how long no byte has come or left, counted from the first look that found the traffic as it is.
+fn silence<E: Env>(connection: &Connection<E>, now: Mono) -> Duration {
+    let (traffic, (seen, at)) = (connection.client.traffic(), connection.traffic_look.get());
+    if traffic == seen {
+        return now.since(at);
     }
-    traffic == seen && now.since(at) >= BETWEEN_LOOKS
+    connection.traffic_look.set((traffic, now));
+    Duration::ZERO
 }
 
 /// Whether something may become due for a connection although nothing arrives. A `timeout` counts in seconds, so it does not matter here.
@@ -144,7 +150,10 @@ impl<E: Env> Worker<E> {
             let idle_ms = now.wall.0 - connection.client.last_active_ms.load(Ordering::Relaxed);
             let may_idle = {
                 let session = connection.session.borrow();
-                session.is_subscribed() || session.is_replica || session.face == Face::Hop
+                session.is_subscribed()
+                    || session.is_replica
+                    || session.is_monitor
+                    || session.face == Face::Hop
             };
             let is_waiting = connection.phase() != Phase::Ready;
             let is_leaving = connection
@@ -166,8 +175,9 @@ impl<E: Env> Worker<E> {
                 connection.close(false);
             }
             if settings.timeout_s > 0
-                && idle_ms > settings.timeout_s as i64 * 1000
                 && !may_idle
+                && silence(&connection, now.mono).as_secs() >= settings.timeout_s as u64
+                && idle_ms > settings.timeout_s as i64 * 1000
                 && !is_waiting
             {
                 connection.close(false);

@@ -181,11 +181,11 @@ impl User {
         }
     }
 
-    /// Those that allow the command in this database. `None`: in every database.
+    /// Those that allow the command and this database, also if the command needs none. `None`: in every database.
     fn selectors_for(&self, db: Option<u16>, spec: &Spec, args: Args) -> impl Iterator<Item = &Selector> {
         let mut places = None;
         self.selectors.iter().filter(move |selector| {
-            (db.is_some() || selector.databases == Databases::All)
+            db.map_or(selector.databases == Databases::All, |db| selector.databases.has(db))
                 && selector.check(db, spec, args, &mut places).is_ok()
         })
     }

@@ -43,6 +43,13 @@ impl Databases {
         }
     }
 
+    pub fn has(&self, db: u16) -> bool {
+        match self {
+            Databases::All => true,
+            Databases::Listed(ids) => ids.contains(&db.into()),
+        }
+    }
+
     /// `selected`: the client's database. `None`: there is no client, and only databases among the arguments count.
     pub fn check(&self, selected: Option<u16>, spec: &Spec, args: Args) -> Result<(), Denied> {
         let Databases::Listed(ids) = self else { return Ok(()) };

@@ -102,6 +102,11 @@ impl User {
             false => Some(self.selectors.iter().flat_map(Selector::channels).collect()),
         }
     }
+    /// Whether some selector may read a key.
+    #[doc(hidden)]
+    pub fn may_read_key(&self, name: &[u8]) -> bool {
+        self.selectors.iter().any(|s| s.allows_key(name, crate::spec::key::ACCESS))
+    }
     /// Whether a subscription is still allowed: to a channel, or to a pattern, which must have been named as it is.
     pub fn may_subscribe(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|s| s.allows_channel(name, is_pattern))
