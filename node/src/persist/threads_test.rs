@@ -124,7 +124,9 @@ fn a_stream_that_its_parsers_divide_gives_the_same_data_and_is_relayed_as_it_cam
 #[test]
 fn a_log_stops_at_an_unknown_command_in_whichever_part() {
     for before in [100, 2000, 3900] {
-        let log = [drawn_of_one_slot(before), stream(&["NO-SUCH-COMMAND"]), drawn_of_one_slot(4000)].concat();
+        let log =
+            [file(0..0), drawn_of_one_slot(before), stream(&["NO-SUCH-COMMAND"]), drawn_of_one_slot(4000)]
+                .concat();
         let [one, three] = [1, 3].map(|workers| {
             let (shared, loaded) = load_log(workers, &log);
             assert!(loaded.is_err_and(|error| error.contains("NO-SUCH-COMMAND")));
@@ -225,7 +227,7 @@ fn sections_leave_out_expired_keys_and_notice_a_key_that_is_there_twice() {
     assert!(matches!(twice, Err(LoadError::Duplicate(key)) if key == b"key:1"));
 }
 
-/// An RDB file with these keys, of which each tenth has expired.
+/// The base of a log of Shoal with these keys, of which each tenth has expired.
 fn file(keys: impl Iterator<Item = u32>) -> Vec<u8> {
     let (format, mut records, mut file) = (Format::default(), Vec::new(), Vec::new());
     for i in keys {
@@ -240,7 +242,7 @@ fn file(keys: impl Iterator<Item = u32>) -> Vec<u8> {
         );
     }
     let mut writer = RdbWriter::new(format);
-    writer.header(&[], &mut file);
+    writer.header(&[(b"aof-base", b"1"), (b"repl-id", &[b'a'; 40])], &mut file);
     writer.records(2, &records, &mut file);
     writer.finish(&mut file);
     file
