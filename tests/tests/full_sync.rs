@@ -147,7 +147,7 @@ fn the_file_becomes_the_snapshot_unless_nothing_shall_be_kept() {
 #[test]
 fn a_broken_snapshot_leaves_nothing_of_itself() {
     let snapshot = snapshot();
-    for (way, old) in [("disabled", ""), ("on-empty-db", ""), ("swapdb", "old")] {
+    for (way, old) in [("disabled", "old"), ("flushdb", ""), ("on-empty-db", ""), ("swapdb", "old")] {
         let primary = Primary::new(&snapshot);
         let replica = Server::shoal(&["--repl-diskless-load", way]);
         if way != "on-empty-db" {
