@@ -26,6 +26,21 @@ module Recorded
   end
 end
 
+# This test publishes twice on one connection without waiting for the reply to SUBSCRIBE on another, so its result depends on which
+# arrives first. Here each PUBLISH waits for that reply. The test's assertions are unchanged.
+module AwaitsSubscriptions
+  def test_subscribe_from_another_thread
+    events_before, events = [1, 3], -> { @events.size }
+    redis.define_singleton_method(:publish) do |*arguments|
+      count = events_before.shift
+      Thread.pass until events.call >= count
+      super(*arguments)
+    end
+    super
+  end
+end
+
 Minitest::Test.prepend(Recorded)
 Minitest.after_run { File.write(Recorded::REPORT, JSON.generate(Recorded::RESULTS)) }
 Dir["./test/{redis,distributed}/*_test.rb"].sort.each { |file| require file }
+TestPublishSubscribe.prepend(AwaitsSubscriptions)
