@@ -3,6 +3,10 @@
 //! Mostly the crate `regex` needs one step for a byte. Where its cache of states does not help, it follows each place at which a match may have
 //! begun: 10,000 for `(x{100}){100}y`. The size of the compiled form does not tell that from a large class such as `\w`.
 
+use regex_automata::hybrid::dfa::DFA;
+use regex_automata::nfa::thompson;
+use regex_automata::util::syntax;
+use regex_automata::{Input, MatchKind};
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Hir, HirKind};
 
@@ -19,6 +23,35 @@ pub fn byte_ns(pattern: &str) -> usize {
     let parsed = ParserBuilder::new().utf8(false).build().parse(pattern);
     let states = parsed.map_or(0, |hir| longest_way(&hir));
     if states > CACHED_MAX { states.saturating_mul(STATE_NS) } else { 0 }
+}
+
+/// As [`byte_ns`], for one long text. A short expression such as `[0-7].{14}x` can outgrow the cache too, so this tries it with a cache
+/// that gives up when it is full. That takes about as long as a quick search.
+#[doc(hidden)]
+pub fn byte_ns_in(pattern: &str, is_unicode: bool, text: &[u8]) -> usize {
+    /// Choice: a search in less takes a fraction of a second at worst.
+    const LONG_BYTES: usize = 256 << 10;
+    /// Measured with `.` over Unicode: 500 ns a byte for 17 states.
+    const UNCACHED_STATE_NS: usize = 32;
+    if text.len() < LONG_BYTES {
+        return 0;
+    }
+    let config = DFA::config()
+        .match_kind(MatchKind::All)
+        .unicode_word_boundary(true)
+        .skip_cache_capacity_check(true)
+        .cache_capacity(1 << 20)
+        .minimum_cache_clear_count(Some(3));
+    let built = DFA::builder()
+        .configure(config)
+        .syntax(syntax::Config::new().unicode(is_unicode).utf8(false))
+        .thompson(thompson::Config::new().utf8(false))
+        .build(pattern);
+    if built.is_ok_and(|dfa| dfa.try_search_fwd(&mut dfa.create_cache(), &Input::new(text)).is_ok()) {
+        return 0;
+    }
+    let parsed = ParserBuilder::new().utf8(false).build().parse(pattern);
+    parsed.map_or(0, |hir| longest_way(&hir)).saturating_mul(UNCACHED_STATE_NS)
 }
 
 /// The states from the start to the end, with each loop once. The parser limits the depth of the tree.
@@ -40,6 +73,16 @@ fn longest_way(hir: &Hir) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_text_shows_whether_the_cache_helps() {
+        let digit = |n: u64| {
+            b"0123456789abcdef"[(n.wrapping_mul(n).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 60) as usize]
+        };
+        let text = Vec::from_iter((0..300_000).map(digit));
+        assert_eq!(byte_ns_in(r".*[0-7]\d+x", true, &text), 0);
+        assert!(byte_ns_in(".*[0-7].{14}x", true, &text) > 500);
+    }
 
     #[test]
     fn only_a_long_way_through_the_expression_costs() {

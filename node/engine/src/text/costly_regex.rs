@@ -15,6 +15,7 @@ const PARSED_BYTES: usize = 256;
 
 pub struct CostlyRegex {
     regex: Regex,
+    is_unicode: bool,
     byte_ns: usize,
 }
 
@@ -42,7 +43,11 @@ impl CostlyRegex {
                 .build()
             {
                 Ok(regex) if !is_kept || budget.has_room(bytes) => {
-                    return Some(CostlyRegex { regex, byte_ns: byte_ns.max(regex_states::byte_ns(pattern)) });
+                    return Some(CostlyRegex {
+                        regex,
+                        is_unicode,
+                        byte_ns: byte_ns.max(regex_states::byte_ns(pattern)),
+                    });
                 }
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 _ => return None,
@@ -53,6 +58,9 @@ impl CostlyRegex {
 
     /// False also when the budget has refused.
     pub fn is_match(&self, text: &[u8], budget: &Budget) -> bool {
-        budget.has_time(50 + text.len().saturating_mul(self.byte_ns)) && self.regex.is_match(text)
+        let uncached_ns = || regex_states::byte_ns_in(self.regex.as_str(), self.is_unicode, text);
+        budget.has_time(50 + text.len().saturating_mul(self.byte_ns))
+            && budget.has_time(text.len().saturating_mul(uncached_ns()))
+            && self.regex.is_match(text)
     }
 }

@@ -68,7 +68,11 @@ fn prepare(cx: &Context, source: &str, is_whole: bool, text: &str) -> Result<Rc<
             kept[0].clone()
         }
     };
-    let ns = text.len().saturating_mul(pattern.byte_ns);
+    let mut ns = text.len().saturating_mul(pattern.byte_ns);
+    if ns <= SEARCH_NS_MAX {
+        let byte_ns = regex_states::byte_ns_in(pattern.regex.as_str(), true, text.as_bytes());
+        ns = ns.max(text.len().saturating_mul(byte_ns));
+    }
     if ns > SEARCH_NS_MAX {
         refuse!("A string of {} bytes is too long for this regular expression", text.len());
     }
