@@ -172,6 +172,8 @@ pub struct Matching {
     pub conditions: Vec<Expr>,
     /// The steps behind it make no use of a row that comes twice.
     pub may_skip_repeats: bool,
+    /// Paths and lists of edges, once for each `min` of their length in the aggregation that ends these steps.
+    pub least_lengths: Vec<Place>,
     pub limit: Option<Limit>,
 }
 

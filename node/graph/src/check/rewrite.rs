@@ -84,7 +84,10 @@ pub fn aggregate(steps: &mut Vec<Step>) {
         (total.is_distinct || matches!(total.aggregate.name, "min" | "max")) && !total.args[0].is_random
     };
     if totals.iter().all(ignores_repeats) {
-        skip_repeats(before);
+        let measured =
+            |total: &Total| ["length", "size"].iter().find_map(|name| total.args[0].argument_of(name));
+        let least = totals.iter().filter(|total| total.aggregate.name == "min").filter_map(measured);
+        skip_repeats_before(before, &least.collect::<Vec<_>>());
     } else if let ([Step::Match(matching)], [], [total]) = (&*before, &keys[..], &totals[..])
         && let Some(count) = counter(matching, total)
     {
@@ -94,12 +97,18 @@ pub fn aggregate(steps: &mut Vec<Step>) {
 
 /// What follows these steps makes no use of a row that comes twice. So a MATCH may find the ends of paths without the paths.
 pub fn skip_repeats(steps: &mut [Step]) {
+    skip_repeats_before(steps, &[]);
+}
+
+fn skip_repeats_before(steps: &mut [Step], least_lengths: &[Place]) {
     for step in steps.iter_mut().rev() {
         match step {
             Step::Match(matching) if !matching.conditions.iter().any(|condition| condition.is_random) => {
                 matching.may_skip_repeats = true;
+                let own = least_lengths.iter().filter(|place| matching.places.contains(place));
+                matching.least_lengths = own.copied().collect();
             }
-            Step::Optional(steps, _) => return skip_repeats(steps),
+            Step::Optional(steps, _) => return skip_repeats_before(steps, least_lengths),
             Step::Project(columns) if !columns.iter().any(|(_, expr)| expr.is_random) => {}
             Step::Filter(expr) | Step::Unwind(expr, _) if !expr.is_random => {}
             _ => return,

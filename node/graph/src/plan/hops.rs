@@ -4,7 +4,8 @@ use super::moves::{Ahead, Guard, Hop, Method, Move, Needs, reversed};
 use super::{Choice, MISS_NS, NEAR_NS, Planner, ROWS_MAX};
 use crate::Result;
 use crate::check::program::{EdgePart, Expr, Loop, Op, Path, Place};
-use storage::value::property_graph::Entity;
+use smallvec::SmallVec;
+use storage::value::property_graph::{Direction, Entity};
 
 impl<'q> Planner<'_, 'q> {
     /// Between two bound nodes the one that was bound first, whose edges stay in the cache.
@@ -27,8 +28,17 @@ impl<'q> Planner<'_, 'q> {
             crossed.filter(|(other, _)| may_share(edge, other)).map(|(other, _)| other.place).collect();
         let guards: Vec<_> =
             self.conditions.iter().filter_map(|condition| self.guard(edge, condition)).collect();
-        let needs = if edge.length.is_some() { self.needs_of_edges(edge, &guards) } else { Needs::Whole };
-        let method = self.method(edge, from, needs);
+        let is_rival = |other: &&EdgePart| other.place != edge.place && may_share(edge, other);
+        let (needs, needs_all_paths) =
+            match self.open_edges().filter(is_rival).take(2).collect::<SmallVec<[_; 2]>>()[..] {
+                _ if edge.length.is_none() => (Needs::Whole, true),
+                [] => self.needs_of_edges(edge, &guards),
+                [next] if direction.is_some() && leaves(next, to) == direction => {
+                    (Needs::Whole, self.needs_of_edges(edge, &guards).0 != Needs::Nothing)
+                }
+                _ => (Needs::Whole, true),
+            };
+        let method = self.method(edge, from, needs_all_paths);
         let is_opened = |place: Place| !is_into && self.program.variables[place].is_opened;
         let ahead = Ahead { edge: is_opened(edge.place), node: is_opened(to), links: &[] };
         let found_max = u64::MAX;
@@ -88,26 +98,30 @@ impl<'q> Planner<'_, 'q> {
         self.moves.iter().position(|next| next.binds(place)).unwrap_or(usize::MAX)
     }
 
-    fn method(&self, edge: &EdgePart, from: Place, needs: Needs) -> Method {
+    fn method(&self, edge: &EdgePart, from: Place, needs_all_paths: bool) -> Method {
         match edge.length {
             None if self.is_bound(edge.place) => Method::Ends { is_from_bound: self.is_bound(from) },
             None => Method::Expand,
             _ if self.is_bound(edge.place) => Method::Follow,
             _ if edge.shortest.is_some() => Method::Shortest,
-            Some(length) if self.matching.may_skip_repeats && needs == Needs::Nothing && length.min <= 1 => {
+            Some(length) if self.matching.may_skip_repeats && !needs_all_paths && length.min <= 1 => {
                 Method::Reach
             }
             Some(_) => Method::Paths,
         }
     }
 
-    fn needs_of_edges(&self, edge: &EdgePart, guards: &[Guard]) -> Needs {
-        if self.matching.edges.iter().filter(|other| may_share(edge, other)).count() > 1 {
-            return Needs::Whole;
-        }
+    /// What the query reads of them, and whether that is more than the least length.
+    fn needs_of_edges(&self, edge: &EdgePart, guards: &[Guard]) -> (Needs, bool) {
         let paths = self.matching.paths.iter().filter(|path| path.parts.contains(&edge.place));
-        let own = self.needs(edge.place, paths.clone().count(), guards);
-        paths.map(|path| self.needs(path.place, 0, guards)).fold(own, Needs::max)
+        let (mut needs, mut needs_all_paths) = (Needs::Nothing, false);
+        for (place, spared) in paths.clone().map(|path| (path.place, 0)).chain([(edge.place, paths.count())])
+        {
+            let least = self.matching.least_lengths.iter().filter(|least| **least == place).count();
+            needs = needs.max(self.needs(place, spared, guards));
+            needs_all_paths |= self.needs(place, spared + least, guards) != Needs::Nothing;
+        }
+        (needs, needs_all_paths || needs == Needs::Whole)
     }
 
     pub(super) fn needs_of_path(&self, path: &Path) -> Needs {
@@ -165,6 +179,15 @@ impl<'q> Planner<'_, 'q> {
 const NEAR_DEPTH: usize = 8;
 /// Choice: without cycles a node seldom has more paths than the graph has edges.
 const PATHS_FOR_AN_EDGE_MAX: f64 = 1000.0;
+
+/// The direction of a single edge, seen from one of its ends. `None`: it has none, or is not such an edge.
+fn leaves(edge: &EdgePart, node: Place) -> Option<Direction> {
+    match edge.length {
+        None if edge.left == node => edge.direction,
+        None if edge.right == node => reversed(edge.direction),
+        _ => None,
+    }
+}
 
 /// Whether one edge could fit both, though it must not.
 fn may_share(a: &EdgePart, b: &EdgePart) -> bool {

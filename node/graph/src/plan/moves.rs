@@ -60,7 +60,7 @@ pub struct Scan<'q> {
 pub type Seek<'q> = SmallVec<[Test<'q>; 1]>;
 
 pub fn is_equality(seek: &Seek) -> bool {
-    matches!(seek[..], [Test { wanted: Wanted::Equal(_) | Wanted::In(_), .. }])
+    matches!(seek[..], [Test { wanted: Wanted::Equal(_) | Wanted::In(_), via: None, .. }])
 }
 
 #[derive(Clone, Copy)]
@@ -68,6 +68,29 @@ pub struct Test<'q> {
     /// The label and key of a range index. `None`: the id is tested.
     pub index: Option<(Name, Name)>,
     pub wanted: Wanted<'q>,
+    /// The nodes that pass it are only the start. It finds their neighbours.
+    pub via: Option<Via<'q>>,
+}
+
+impl<'q> Test<'q> {
+    pub fn new(index: Option<(Name, Name)>, wanted: Wanted<'q>) -> Test<'q> {
+        Test { index, wanted, via: None }
+    }
+}
+
+/// One edge of a pattern, crossed towards the node that is scanned.
+#[derive(Clone, Copy)]
+pub struct Via<'q> {
+    pub edge: &'q EdgePart,
+    pub from: Place,
+    /// Of the scan, which is cheaper than many neighbours.
+    pub labels: &'q [Name],
+}
+
+impl Via<'_> {
+    pub fn direction(&self) -> Option<Direction> {
+        if self.from == self.edge.left { self.edge.direction } else { reversed(self.edge.direction) }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -84,6 +107,8 @@ pub enum Wanted<'q> {
     Near(&'q Expr, &'q Expr),
     /// A side of OR that is the same for all entities. If it is true, the seek cannot serve.
     Unless(&'q Expr),
+    /// The node at which its [`Via`] begins, which the row has.
+    Bound(Place),
 }
 
 impl<'q> Wanted<'q> {
@@ -93,7 +118,7 @@ impl<'q> Wanted<'q> {
             Wanted::Item(value) | Wanted::AnyItem(value) | Wanted::Unless(value) => [Some(value), None],
             Wanted::Between(low, high) => [low, high],
             Wanted::Near(middle, distance) => [Some(middle), Some(distance)],
-            Wanted::Present => [None; 2],
+            Wanted::Present | Wanted::Bound(_) => [None; 2],
         }
     }
 }
@@ -170,7 +195,7 @@ pub enum Method {
     },
     /// All paths, depth first.
     Paths,
-    /// Each end of a path once, level by level.
+    /// Each end of a path, level by level. Of the path it gives only the least length, or the one edge that the next hop could meet.
     Reach,
     Shortest,
     /// The list of edges is bound.

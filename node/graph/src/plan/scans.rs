@@ -28,7 +28,8 @@ impl<'q> Planner<'_, 'q> {
         };
         let (seeks, joins, found_max) = (Vec::new(), Vec::new(), u64::MAX);
         let mut scan = Scan { entity, place, labels, seeks, joins, found_max };
-        scan.seeks = Seeker { planner: self, scan: &scan, labels: indexed }.seeks();
+        let scanned = (entity == Entity::Node && self.program.has_rewrites).then_some(labels);
+        scan.seeks = Seeker { planner: self, entity, place, labels: indexed, scanned }.seeks();
         scan.joins = self.joins(&scan);
 
         let members = self.members(entity, labels);
@@ -60,7 +61,8 @@ impl<'q> Planner<'_, 'q> {
 
     fn found(&self, entity: Entity, seek: &Seek<'q>, members: f64) -> Result<f64> {
         let mut operands = seek.iter().flat_map(|test| test.wanted.operands()).flatten();
-        let is_given = operands.all(|operand| !operand.reads(&mut |place| !self.is_given(place)));
+        let is_given = operands.all(|operand| !operand.reads(&mut |place| !self.is_given(place)))
+            && seek.iter().all(|test| !matches!(test.wanted, Wanted::Bound(place) if !self.is_given(place)));
         if is_given || self.sample.is_some() {
             let found = self.facts.found(entity, seek, self.sample.as_deref().filter(|_| !is_given))?;
             return Ok(found.map_or(members, |found| found.max(1.0)));

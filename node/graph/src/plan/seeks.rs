@@ -1,15 +1,22 @@
 //! The conditions that an index or an id can serve.
 
 use super::Planner;
-use super::moves::{Scan, Seek, Test, Wanted};
-use crate::check::program::{Comparison, Expr, Loop, Name, Op, Operator};
+use super::moves::{Seek, Test, Via, Wanted};
+use crate::check::program::{
+    Comparison, EdgePart, Expr, Gather, Loop, Name, Op, Operator, Place, Step, Subquery,
+};
 use smallvec::smallvec;
+use storage::value::property_graph::Entity;
 
 /// Looks for seeks of one scan, in the indexes of these labels.
+#[derive(Clone, Copy)]
 pub(super) struct Seeker<'s, 'a, 'q> {
     pub planner: &'s Planner<'a, 'q>,
-    pub scan: &'s Scan<'q>,
+    pub entity: Entity,
+    pub place: Place,
     pub labels: &'s [Name],
+    /// Those of a scan of nodes that may also be found as neighbours of others.
+    pub scanned: Option<&'q [Name]>,
 }
 
 impl<'q> Seeker<'_, '_, 'q> {
@@ -35,6 +42,7 @@ impl<'q> Seeker<'_, '_, 'q> {
                 self.in_index(&arg.args[0], Wanted::Present)
             }
             (Op::Operator(Operator::Or), sides) => self.either(sides),
+            (Op::Subquery(subquery), _) => self.beside_bound_node(subquery),
             (Op::Operator(Operator::And), sides) => {
                 let seeks = sides.iter().filter_map(|side| self.seek(side));
                 seeks.min_by_key(|seek| !matches!(seek[0].wanted, Wanted::Equal(_)))
@@ -90,29 +98,62 @@ impl<'q> Seeker<'_, '_, 'q> {
         }
     }
 
-    /// The tests of an index or an id come first.
+    /// The tests of its own index or id come first.
     fn either(&self, sides: &'q [Expr]) -> Option<Seek<'q>> {
-        let (mut tests, mut known) = (Seek::new(), Seek::new());
+        let (mut tests, mut others) = (Seek::new(), Seek::new());
         for side in sides {
-            match self.planner.is_known(side, &[]) {
-                true => known.push(Test { index: None, wanted: Wanted::Unless(side) }),
-                false => tests.extend(self.seek(side)?),
+            if self.planner.is_known(side, &[]) {
+                others.push(Test::new(None, Wanted::Unless(side)));
+            } else if let Some(seek) = self.seek(side) {
+                tests.extend(seek);
+            } else {
+                others.extend(self.at_other_end(side)?);
             }
         }
-        (!tests.is_empty()).then(|| tests.into_iter().chain(known).collect())
+        (!tests.is_empty()).then(|| tests.into_iter().chain(others).collect())
+    }
+
+    /// `b.id = 7` for `a` in `(a)-->(b)`.
+    fn at_other_end(&self, condition: &'q Expr) -> Option<Seek<'q>> {
+        self.planner.matching.edges.iter().filter_map(|edge| self.via(edge)).find_map(|via| {
+            let labels = self.planner.labels(via.from);
+            let mut seek = Seeker { place: via.from, labels, scanned: None, ..*self }.seek(condition)?;
+            for test in &mut seek {
+                test.via = Some(via);
+            }
+            seek.iter().all(|test| matches!(test.wanted, Wanted::Equal(_) | Wanted::In(_))).then_some(seek)
+        })
+    }
+
+    /// `WHERE (a)-->(b)` for `a`, if `b` is bound.
+    fn beside_bound_node(&self, subquery: &'q Subquery) -> Option<Seek<'q>> {
+        let ([steps], Gather::Exists) = (&subquery.query.branches[..], subquery.gather) else { return None };
+        let [Step::Match(matching), rest @ ..] = &steps[..] else { return None };
+        let is_bound = |via: &Via| via.from < matching.places.start && self.planner.is_bound(via.from);
+        let via = matching.edges.iter().filter_map(|edge| self.via(edge)).find(is_bound)?;
+        let test = Test { index: None, wanted: Wanted::Bound(via.from), via: Some(via) };
+        rest.iter().all(|step| matches!(step, Step::Project(_))).then(|| smallvec![test])
+    }
+
+    fn via(&self, edge: &'q EdgePart) -> Option<Via<'q>> {
+        let from = match [edge.left, edge.right] {
+            [own, other] | [other, own] if own == self.place && other != own => other,
+            _ => return None,
+        };
+        edge.length.is_none().then_some(Via { edge, from, labels: self.scanned? })
     }
 
     fn test(&self, subject: &Expr, wanted: Wanted<'q>) -> Option<Seek<'q>> {
-        match subject.argument_of("id") == Some(self.scan.place) {
-            true => self.if_known(Test { index: None, wanted }),
+        match subject.argument_of("id") == Some(self.place) {
+            true => self.if_known(Test::new(None, wanted)),
             false => self.in_index(subject, wanted),
         }
     }
 
     fn in_index(&self, subject: &Expr, wanted: Wanted<'q>) -> Option<Seek<'q>> {
-        let (_, key) = subject.property().filter(|(owner, _)| *owner == self.scan.place)?;
-        let has_index = |label: &&Name| self.planner.facts.has_index(self.scan.entity, **label, key);
-        self.if_known(Test { index: Some((*self.labels.iter().find(has_index)?, key)), wanted })
+        let (_, key) = subject.property().filter(|(owner, _)| *owner == self.place)?;
+        let has_index = |label: &&Name| self.planner.facts.has_index(self.entity, **label, key);
+        self.if_known(Test::new(Some((*self.labels.iter().find(has_index)?, key)), wanted))
     }
 
     fn if_known(&self, test: Test<'q>) -> Option<Seek<'q>> {

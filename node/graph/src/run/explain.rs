@@ -160,6 +160,7 @@ impl<'q> Lines<'_, '_, 'q> {
         let labels = index.as_ref().and_then(Option::as_ref).map_or(scan.labels, |label| label);
         let (noun, element) = self.scanned(scan, labels);
         match index {
+            Some(_) if scan.seeks[0][0].via.is_some() => format!("Node By Neighbour Scan | {element}"),
             Some(Some(_)) => format!("{noun} By Index Scan | {element} | {}", self.indexed_keys(scan)),
             Some(None) => format!("{noun}ByIdSeek | {element}"),
             None if scan.joins.iter().any(|join| !join.value.is_constant) => {

@@ -138,7 +138,7 @@ impl<'g, 'q> Reader<'g, 'q> {
         let is_of_values = |test: &Test| match test.wanted {
             Wanted::Unless(_) => true,
             Wanted::Item(_) | Wanted::AnyItem(_) | Wanted::Near(..) => false,
-            _ => test.index == Some(index),
+            _ => test.index == Some(index) && test.via.is_none(),
         };
         let mut bounds = None::<Range<u64>>;
         for seek in scan.seeks.iter().filter(|seek| seek.iter().all(is_of_values)) {

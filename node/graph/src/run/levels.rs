@@ -7,7 +7,7 @@ use super::plans::Plan;
 use super::{Flow, Halt, Reader, Row, Sink, ended};
 use crate::Result;
 use crate::check::program::Shortest;
-use crate::plan::moves::{Hop, Method, reversed, sides};
+use crate::plan::moves::{Hop, Method, Needs, reversed, sides};
 use crate::value::Value;
 use crate::work::Held;
 use hashbrown::HashTable;
@@ -71,26 +71,30 @@ impl<'q> Reader<'_, 'q> {
         }
         if hop.is_into && bound_id(&row[hop.to]) != start {
             let meeting = self.meet(hop, [start, bound_id(&row[hop.to])], None, length.max, row)?;
-            return if meeting.is_some() { sink(row) } else { Ok(()) };
+            return meeting.map_or(Ok(()), |meeting| self.arrive(hop, meeting.length(), row, sink));
         }
         if hop.direction.is_some() || length.min == 0 {
             return self.spread(hop, start, row, sink);
         }
-        let mut found = |node, row: &mut Row| if arrives(hop, node, row) { sink(row) } else { Ok(()) };
-        let (mut levels, mut has_start) = (self.levels(start, None, None), false);
+        let mut found = |node, edges, row: &mut Row| match arrives(hop, node, row) {
+            true => self.arrive(hop, edges, row, sink),
+            false => Ok(()),
+        };
+        let (mut levels, mut cycle_max) = (self.levels(start, None, None), length.max);
         while (levels.depth as usize) < length.max && levels.width() > 0 {
             self.next_level(hop, &mut levels, row, &mut |new, earlier, row| {
-                let Some(earlier) = earlier else { return found(new.node, row) };
+                let Some(earlier) = earlier else { return found(new.node, new.depth as usize, row) };
                 // Without direction, two paths that leave the start by different edges and meet are a way back to it.
                 let is_cycle = match earlier.node == start {
                     true => new.depth == 1 || new.edge != new.first_edge,
                     false => earlier.first_edge != new.first_edge,
                 };
-                if has_start || !is_cycle || new.depth as usize + earlier.depth as usize > length.max {
+                let edges = new.depth as usize + earlier.depth as usize;
+                if !is_cycle || edges > cycle_max {
                     return Ok(());
                 }
-                has_start = true;
-                found(start, row)
+                cycle_max = if hop.needs == Needs::Length { edges - 1 } else { 0 };
+                found(start, edges, row)
             })?;
         }
         Ok(())
@@ -101,7 +105,7 @@ impl<'q> Reader<'_, 'q> {
         let (mut seen, mut level, mut ways) = (NodeSet::new(&self.cx), vec![start], Vec::new());
         let (mut depth, mut held) = (0, self.cx.work.held());
         if hop.length().min == 0 && seen.insert(start)? && arrives(hop, start, row) {
-            sink(row)?;
+            self.arrive(hop, 0, row, sink)?;
         }
         while depth < hop.length().max && !level.is_empty() {
             let last = std::mem::take(&mut level);
@@ -113,12 +117,42 @@ impl<'q> Reader<'_, 'q> {
                     if seen.insert(other)? {
                         level.push(other);
                         if arrives(hop, other, row) {
-                            sink(row)?;
+                            self.arrive(hop, depth + 1, row, sink)?;
                         }
                     }
                 }
             }
             depth += 1;
+        }
+        Ok(())
+    }
+
+    /// Gives a row for an end whose shortest path has so many edges.
+    #[inline]
+    fn arrive(&self, hop: &Hop<'q>, edges: usize, row: &mut Row, sink: Sink) -> Flow {
+        match hop.needs {
+            Needs::Nothing => {}
+            Needs::Length => row[hop.edge.place] = Value::Int(edges as i64),
+            Needs::Whole if edges > 0 && bound_id(&row[hop.from]) == bound_id(&row[hop.to]) => {
+                return self.arrive_by_cycles(hop, row, sink);
+            }
+            // The next hop leaves the end, and a shortest path has no edge that does.
+            Needs::Whole => self.bind_edges(hop, &[], row)?,
+        }
+        sink(row)
+    }
+
+    /// The next hop may take any edge but the first of the cycle. With two cycles it has taken all.
+    #[cold]
+    fn arrive_by_cycles(&self, hop: &Hop<'q>, row: &mut Row, sink: Sink) -> Flow {
+        let (start, mut ways, mut cycles) = (bound_id(&row[hop.from]), Vec::new(), 0);
+        self.ways(hop, start, hop.direction, row, &mut ways)?;
+        for Link { edge, other, .. } in ways {
+            if cycles < 2 && self.meet(hop, [other, start], None, hop.length().max - 1, row)?.is_some() {
+                cycles += 1;
+                self.bind_edges(hop, &[edge], row)?;
+                sink(row)?;
+            }
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use crate::check::program::Place;
 use crate::value::Value;
 use crate::work::{Held, Work};
 use hashbrown::HashTable;
+use std::cell::RefCell;
 use std::mem::take;
 
 /// Some places of each row.
@@ -81,6 +82,8 @@ pub struct RowSet<'q> {
     /// The hash and the number of each row.
     table: HashTable<(u64, usize)>,
     seed: u64,
+    /// For some of its places, the last long list and its hash. Rows in succession mostly share it.
+    long: RefCell<Vec<(usize, Value, u64)>>,
 }
 
 impl<'q> RowSet<'q> {
@@ -89,6 +92,7 @@ impl<'q> RowSet<'q> {
             rows: Rows::new(places.to_vec(), execution.work),
             table: HashTable::new(),
             seed: execution.run.seed,
+            long: RefCell::default(),
         }
     }
 
@@ -97,12 +101,31 @@ impl<'q> RowSet<'q> {
     pub fn find(&self, row: &Row) -> Result<(u64, Option<usize>)> {
         let values = || self.rows.places.iter().map(|&place| &row[place]);
         let mut hash = self.seed;
-        for value in values() {
+        for (at, value) in values().enumerate() {
+            if let Value::List(_) = value {
+                hash = Value::Int(self.hash_of_list(at, value)? as i64).hash(hash);
+                continue;
+            }
             self.rows.work.spend(15 + value.bytes() / 4)?;
             hash = value.hash(hash);
         }
-        let is_same = |at| values().zip(self.rows.get(at)).all(|(a, b)| a.order(b).is_eq());
+        let is_same = |at| values().zip(self.rows.get(at)).all(|(a, b)| a.shares(b) || a.order(b).is_eq());
         Ok((hash, self.table.find(hash, |&(other, at)| other == hash && is_same(at)).map(|&(_, at)| at)))
+    }
+
+    fn hash_of_list(&self, at: usize, list: &Value) -> Result<u64> {
+        const LONG_BYTES: usize = 512;
+        let mut long = self.long.borrow_mut();
+        if let Some((.., hash)) = long.iter().find(|(place, last, _)| *place == at && last.shares(list)) {
+            return self.rows.work.spend(15).map(|()| *hash);
+        }
+        self.rows.work.spend(15 + list.bytes() / 4)?;
+        let hash = list.hash(self.seed);
+        if list.bytes() >= LONG_BYTES {
+            long.retain(|(place, ..)| *place != at);
+            long.push((at, list.clone(), hash));
+        }
+        Ok(hash)
     }
 
     /// The number of the row, and whether it is new.

@@ -448,7 +448,9 @@ fn weight_of(draws: &[Draw]) -> f64 {
 
 fn is_same(a: &Seek, b: &Seek) -> bool {
     let address = |operand: Option<&Expr>| operand.map(std::ptr::from_ref);
-    let identity = |test: &plan::moves::Test| (test.index, test.wanted.operands().map(address));
+    let identity = |test: &plan::moves::Test| {
+        (test.index, test.wanted.operands().map(address), test.via.map(|via| (via.edge.place, via.from)))
+    };
     a.iter().map(identity).eq(b.iter().map(identity))
 }
 

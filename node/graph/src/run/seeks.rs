@@ -5,7 +5,7 @@ use super::{Flow, Halt, Reader, Row, ended, tried};
 use crate::Result;
 use crate::check::program::Name;
 use crate::functions::EARTH_RADIUS_M;
-use crate::plan::moves::{Scan, Seek, Test, Wanted};
+use crate::plan::moves::{Scan, Seek, Test, Via, Wanted, sides};
 use crate::value::Value;
 use crate::value::time::TimeKind;
 use smallvec::SmallVec;
@@ -16,8 +16,10 @@ use storage::value::property_graph::{Entity, ListWriter, RangeIndex, Span, Store
 pub struct Sought<'s, 'q> {
     entity: Entity,
     seek: &'s Seek<'q>,
-    operands: SmallVec<[[Option<Value>; 2]; 1]>,
+    operands: SmallVec<[Operands; 1]>,
 }
+
+type Operands = [Option<Value>; 2];
 
 pub enum Lookup<'g> {
     Index(&'g RangeIndex, Span),
@@ -42,6 +44,7 @@ impl Sought<'_, '_> {
             wanted.next(),
             Some(Wanted::Equal(_) | Wanted::Between(..) | Wanted::Prefix(_) | Wanted::Present)
         ) && wanted.all(|wanted| matches!(wanted, Wanted::Unless(_)))
+            && self.seek[0].via.is_none()
     }
 }
 
@@ -89,9 +92,42 @@ impl<'g, 'q> Reader<'g, 'q> {
                 held.add(value.bytes())?;
                 operands[at] = Some(value);
             }
+            if let Wanted::Bound(place) = test.wanted {
+                let Value::Node(id) = row[place] else { return Ok(None) };
+                operands[0] = Some(Value::Int(id.into()));
+            }
+            if let Some(via) = test.via
+                && !self.has_few_neighbours(test, via, &operands)?
+            {
+                return Ok(None);
+            }
             all.push(operands);
         }
         Ok(Some(Sought { entity, seek, operands: all }))
+    }
+
+    /// Whether they are far fewer than the members that a scan would read.
+    fn has_few_neighbours(&self, test: &Test, via: Via, operands: &Operands) -> Result<bool> {
+        let mut left = Some(self.count(Entity::Node, via.labels.first().copied()) / 2);
+        ended(self.each_start(test, operands, &mut |node| {
+            left = left.and_then(|left| left.checked_sub(1));
+            self.each_label(&via.edge.labels, |label| {
+                for &side in sides(via.direction()) {
+                    left = left
+                        .and_then(|left| left.checked_sub(self.cx.graph.degree(node, side, label) as u64));
+                }
+                Ok(())
+            })?;
+            if left.is_some() { Ok(()) } else { Err(Halt::Enough) }
+        }))?;
+        Ok(left.is_some())
+    }
+
+    /// The nodes whose neighbours a test finds.
+    fn each_start(&self, test: &Test, operands: &Operands, each: &mut dyn FnMut(u32) -> Flow) -> Flow {
+        self.lookups_of(Entity::Node, test, operands, &mut |lookup| {
+            self.each_id(Entity::Node, lookup, &mut *each)
+        })
     }
 
     /// With this value of its operand `at`.
@@ -153,62 +189,92 @@ impl<'g, 'q> Reader<'g, 'q> {
 
     #[inline]
     fn each_entry(&self, sought: &Sought, mut each: impl FnMut(u32) -> Flow) -> Flow {
-        self.lookups(sought, &mut |lookup| match lookup {
-            Lookup::Index(index, span) => index.ids(span).try_for_each(&mut each),
+        self.lookups(sought, &mut |lookup| self.each_id(sought.entity, lookup, &mut each))
+    }
+
+    #[inline]
+    fn each_id(&self, entity: Entity, lookup: Lookup<'g>, each: impl FnMut(u32) -> Flow) -> Flow {
+        match lookup {
+            Lookup::Index(index, span) => index.ids(span).try_for_each(each),
             Lookup::Ids(ids) => {
-                let existing = self.cx.graph.ids_from(sought.entity, None, ids.start);
-                existing.take_while(|id| *id < ids.end).try_for_each(&mut each)
+                let existing = self.cx.graph.ids_from(entity, None, ids.start);
+                existing.take_while(|id| *id < ids.end).try_for_each(each)
             }
-        })
+        }
     }
 
     pub(super) fn lookups(&self, sought: &Sought, each: &mut dyn FnMut(Lookup<'g>) -> Flow) -> Flow {
         for (test, operands) in sought.seek.iter().zip(&sought.operands) {
-            let [first, second] = operands.each_ref().map(Option::as_ref);
-            let values = match (test.wanted, first) {
-                (Wanted::Unless(_), _) => continue,
-                (Wanted::In(_) | Wanted::AnyItem(_), Some(Value::List(items))) => &items[..],
-                _ => operands[0].as_slice(),
-            };
-            let values = values.iter().filter(|value| !value.is_null());
-            let has_null = [first, second].into_iter().flatten().any(Value::is_null);
-            let index = test
-                .index
-                .map(|names| self.range_index(sought.entity, names).expect("no query drops a range index"));
-            let mut look = |lookup| self.spend(LOOKUP_NS).map_err(Into::into).and_then(|()| each(lookup));
-            let Some(index) = index else {
-                let ids = |low, high| Lookup::Ids(self.id_range(sought.entity, low, high));
-                match test.wanted {
-                    _ if has_null => {}
-                    Wanted::Between(..) => look(ids(first, second))?,
-                    _ => values.map(|id| ids(Some(id), Some(id))).try_for_each(look)?,
-                }
+            let Some(via) = test.via else {
+                self.lookups_of(sought.entity, test, operands, each)?;
                 continue;
             };
-            let mut look = |span| look(Lookup::Index(index, span));
-            let [room, other_room] = &mut <[ListWriter; 2]>::default();
-            match (test.wanted, first) {
-                (Wanted::Item(_) | Wanted::AnyItem(_), _) => {
-                    look(Span::without_items())?;
-                    values.into_iter().try_for_each(|item| look(Span::item(stored(item, room))))?
-                }
+            self.each_start(test, operands, &mut |node| {
+                self.each_label(&via.edge.labels, |label| {
+                    let links = sides(via.direction())
+                        .iter()
+                        .flat_map(|&side| self.cx.graph.links(node, side, label));
+                    for link in links {
+                        self.spend(NEIGHBOUR_NS)?;
+                        each(Lookup::Ids(link.other..link.other + 1))?;
+                    }
+                    Ok(())
+                })
+            })?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn lookups_of(
+        &self,
+        entity: Entity,
+        test: &Test,
+        operands: &Operands,
+        each: &mut dyn FnMut(Lookup<'g>) -> Flow,
+    ) -> Flow {
+        let [first, second] = operands.each_ref().map(Option::as_ref);
+        let values = match (test.wanted, first) {
+            (Wanted::Unless(_), _) => return Ok(()),
+            (Wanted::In(_) | Wanted::AnyItem(_), Some(Value::List(items))) => &items[..],
+            _ => operands[0].as_slice(),
+        };
+        let values = values.iter().filter(|value| !value.is_null());
+        let has_null = [first, second].into_iter().flatten().any(Value::is_null);
+        let index =
+            test.index.map(|names| self.range_index(entity, names).expect("no query drops a range index"));
+        let mut look = |lookup| self.spend(LOOKUP_NS).map_err(Into::into).and_then(|()| each(lookup));
+        let Some(index) = index else {
+            let ids = |low, high| Lookup::Ids(self.id_range(entity, low, high));
+            match test.wanted {
                 _ if has_null => {}
-                (Wanted::Equal(_) | Wanted::In(_), _) => {
-                    values.into_iter().try_for_each(|value| look(Span::equal(stored(value, room))))?
-                }
-                (Wanted::Between(..), _) => look(Span::between(
-                    first.map(|low| stored(low, room)),
-                    second.map(|high| stored(high, other_room)),
-                ))?,
-                (Wanted::Prefix(_), Some(Value::Text(start))) => look(Span::prefix(start))?,
-                (Wanted::Present, _) => look(Span::all())?,
-                (Wanted::Near(..), Some(&Value::Point { latitude, longitude })) => {
-                    let angle =
-                        (second.and_then(Value::as_float).unwrap_or(0.0) / EARTH_RADIUS_M).to_degrees();
-                    Span::near(latitude.into(), longitude.into(), angle).into_iter().try_for_each(look)?
-                }
-                _ => {}
+                Wanted::Between(..) => look(ids(first, second))?,
+                _ => values.map(|id| ids(Some(id), Some(id))).try_for_each(look)?,
             }
+            return Ok(());
+        };
+        let mut look = |span| look(Lookup::Index(index, span));
+        let [room, other_room] = &mut <[ListWriter; 2]>::default();
+        match (test.wanted, first) {
+            (Wanted::Item(_) | Wanted::AnyItem(_), _) => {
+                look(Span::without_items())?;
+                values.into_iter().try_for_each(|item| look(Span::item(stored(item, room))))?
+            }
+            _ if has_null => {}
+            (Wanted::Equal(_) | Wanted::In(_), _) => {
+                values.into_iter().try_for_each(|value| look(Span::equal(stored(value, room))))?
+            }
+            (Wanted::Between(..), _) => look(Span::between(
+                first.map(|low| stored(low, room)),
+                second.map(|high| stored(high, other_room)),
+            ))?,
+            (Wanted::Prefix(_), Some(Value::Text(start))) => look(Span::prefix(start))?,
+            (Wanted::Present, _) => look(Span::all())?,
+            (Wanted::Near(..), Some(&Value::Point { latitude, longitude })) => {
+                let angle = (second.and_then(Value::as_float).unwrap_or(0.0) / EARTH_RADIUS_M).to_degrees();
+                Span::near(latitude.into(), longitude.into(), angle).into_iter().try_for_each(look)?
+            }
+            _ => {}
         }
         Ok(())
     }
@@ -235,4 +301,5 @@ fn stored<'v>(value: &'v Value, room: &'v mut ListWriter) -> Stored<'v> {
 }
 
 const LOOKUP_NS: usize = 500;
+const NEIGHBOUR_NS: usize = 40;
 const FEW_ITEMS: u64 = 64;

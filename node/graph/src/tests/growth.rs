@@ -76,6 +76,26 @@ fn what_an_index_answers_takes_no_more_work_in_a_larger_graph() {
 }
 
 #[test]
+fn a_condition_on_a_neighbour_takes_no_more_work_in_a_larger_graph() {
+    let setup = [
+        "CREATE INDEX FOR (a:A) ON (a.i)",
+        "UNWIND range(1, $n) AS i CREATE (:A {i: i})",
+        "MATCH (a:A) UNWIND [1, 2] AS k MATCH (b:A {i: a.i + k}) CREATE (a)-[:R]->(b)",
+    ];
+    let queries = [
+        ("MATCH (a:A)-[r:R]->(b:A) WHERE a.i = 7 OR b.i = 7 RETURN count(r)", "4"),
+        ("MATCH (b:A {i: 7}) MATCH (a:A) WHERE (a)-[:R]->(b) RETURN sum(a.i) = 11", "true"),
+    ];
+    check(&setup, 2, &queries);
+}
+
+#[test]
+fn a_list_as_a_grouping_key_is_read_once() {
+    let text = "MATCH (a) WITH collect(a.i) AS l MATCH (b) WITH l, count(b) AS c RETURN size(l), c";
+    check(&["UNWIND range(1, $n) AS i CREATE ({i: i})"], 15, &[(text, "N, N")]);
+}
+
+#[test]
 fn merge_without_an_index_is_linear() {
     let merged = |pattern: &str| {
         format!("UNWIND range(0, 2 * $n - 1) AS j WITH j / 2 AS i {pattern} RETURN count(DISTINCT x)")
@@ -139,6 +159,8 @@ fn paths_that_no_answer_needs_are_not_walked() {
         ("MATCH p = TOP-[:NEEDS*]->(b) WHERE all(r IN relationships(p) WHERE r.active) RETURN count(DISTINCT b)", "N"),
         ("MATCH p = TOP-[:NEEDS*]->(b) WHERE all(x IN nodes(p) WHERE x.layer >= 0) RETURN count(DISTINCT b)", "N"),
         ("MATCH TOP-[:NEEDS* {active: true}]->(b) UNWIND [b] AS c RETURN count(DISTINCT c)", "N"),
+        ("MATCH TOP-[:NEEDS*]->(b)-[:NEEDS]->(c) RETURN count(DISTINCT c) + 2", "N"),
+        ("MATCH p = TOP-[:NEEDS*]->(b) WITH b, min(length(p)) AS d RETURN 2 * max(d)", "N"),
         ("MATCH TOP-[:NEEDS*]->(a) RETURN a.layer LIMIT 1", ""),
         ("MATCH p = TOP-[:NEEDS*]->(a) RETURN p", ""),
         ("MATCH (a:P {layer: 30, side: 0})-[:NEEDS*]->(a) RETURN count(*)", "0"),

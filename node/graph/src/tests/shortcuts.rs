@@ -205,3 +205,53 @@ fn a_total_that_grows_in_place_changes_no_other_value() {
         assert_eq!(Graph::default().ask(text), answer, "{text}");
     }
 }
+
+/// Graphs with loops, cycles and double edges, in which all paths can still be walked.
+#[test]
+fn ends_and_least_lengths_are_those_of_all_paths() {
+    let patterns = ["-[r:R*]->", "<-[r:R*]-", "-[r:R*]-", "-[r:R*0..]->", "-[r:R*..2]->", "-[r:R*..3]-"];
+    let endings = [
+        "(b) RETURN a.i, b.i, min(length(p)) ORDER BY a.i, b.i",
+        "(b) RETURN a.i, min(size(r)), count(DISTINCT b) ORDER BY a.i",
+        "(b) RETURN a.i, min(length(p)), max(length(p)) ORDER BY a.i",
+        "(a) RETURN a.i, min(length(p)) ORDER BY a.i",
+        "(b {i: 2}) RETURN a.i, min(length(p)) ORDER BY a.i",
+        "(b)-[:R]->(c) RETURN DISTINCT a.i, c.i ORDER BY a.i, c.i",
+        "(b)<-[s:R]-(c) RETURN DISTINCT a.i, b.i, id(s) ORDER BY a.i, b.i, id(s)",
+        "(b)-[s]->(c) RETURN DISTINCT a.i, b.i, id(s) ORDER BY a.i, b.i, id(s)",
+        "(a)-[s:R]->(c) RETURN DISTINCT a.i, id(s) ORDER BY a.i, id(s)",
+        "(b)-[:R]->(c {i: 1}) RETURN a.i, min(length(p)) ORDER BY a.i",
+        "(b)-[:R]->(c)-[:R]->(d) RETURN DISTINCT a.i, d.i ORDER BY a.i, d.i",
+    ];
+    for seed in 1..=12 {
+        let edges = format!(
+            "UNWIND range(1, 7) AS k MATCH (a {{i: k * {seed} % 11 % 5}}), (b {{i: (k * k + {seed}) * {seed} % 13 % 5}}) CREATE (a)-[:R]->(b)"
+        );
+        let texts = patterns
+            .iter()
+            .flat_map(|pattern| endings.map(|ending| format!("MATCH p = (a){pattern}{ending}")));
+        compare(&["UNWIND range(0, 4) AS i CREATE (:A {i: i})", &edges], &[], texts);
+    }
+}
+
+#[test]
+fn a_node_is_found_as_the_neighbour_of_another() {
+    let setup = [
+        "UNWIND range(0, 299) AS i CREATE (:A {i: i})",
+        "UNWIND range(0, 99) AS i CREATE (:B {i: i})",
+        "MATCH (a), (b) WHERE b.i = a.i * 7 % 300 OR b.i = a.i % 5 + 20 AND a.i % 9 = 0 OR b.i = 3 CREATE (a)-[:R]->(b)",
+    ];
+    let texts = ["-[r:R]->", "<-[r:R]-", "-[r]-"].into_iter().flat_map(|edge| {
+        ["0", "3", "21", "null", "400"].into_iter().flat_map(move |i| {
+            let bare = edge.replace('r', "");
+            [
+                format!("MATCH (a:A){edge}(b:A) WHERE a.i = {i} OR b.i = {i} RETURN count(r), sum(a.i), sum(b.i)"),
+                format!("MATCH (a:A){edge}(b) WHERE a.i = 5 OR id(b) IN [{i}, 9] RETURN a.i, id(r) ORDER BY a.i, id(r) LIMIT 4"),
+                format!("OPTIONAL MATCH (b:A {{i: {i}}}) MATCH (a:A) WHERE (a){bare}(b) RETURN count(a), sum(a.i)"),
+                format!("MATCH (b {{i: {i}}}), (a:B) WHERE (a){bare}(b) OR a.i = 1 RETURN count(a), sum(a.i)"),
+                format!("MATCH (b:A {{i: {i}}}), (a:A) WHERE EXISTS {{ MATCH (a){bare}(b) RETURN count(*) }} RETURN count(a)"),
+            ]
+        })
+    });
+    compare(&setup, &["CREATE INDEX FOR (a:A) ON (a.i)", "CREATE INDEX FOR (b:B) ON (b.i)"], texts);
+}
