@@ -37,6 +37,14 @@ fn get(cx: &mut Cx) -> Result<(), Error> {
         return Ok(());
     };
     let budget = &budget(cx, &json);
+    // From Redis 8.10 on `$.a~` means the names of the members. Before, it means the member `a~`.
+    for path in paths.iter().filter(|path| path.text().ends_with(b"~")) {
+        if find(path, &json, budget)?.is_empty() {
+            return Err(Error::text(
+                "ERR The operator ~ is not supported. JSON.OBJKEYS returns the names of members",
+            ));
+        }
+    }
     if format != Format::Text {
         return write_typed(&json, &paths, format, budget, cx.out);
     }

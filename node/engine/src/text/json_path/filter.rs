@@ -1,8 +1,9 @@
 //! Conditions on a value: `[?(@.price < 10 && @.name =~ "a.*")]`.
 
-use super::{BYTES_IN_NS, Search, Step, VISIT_NS};
+use super::{BYTES_IN_NS, MEMBER_NS, Search, Step, VISIT_NS};
 use crate::keys::budget::Budget;
 use crate::text::costly_regex::CostlyRegex;
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 use std::sync::OnceLock;
 use storage::value::json::{Item, Json, View, Writer};
@@ -25,6 +26,9 @@ pub enum Comparison {
     Above,
     AtLeast,
     Matches,
+    /// `match()`.
+    MatchesWhole,
+    In,
 }
 
 /// A side of a comparison.
@@ -34,6 +38,9 @@ pub enum Term {
     Root(Vec<Step>),
     /// With itself as a pattern, once that is needed.
     Value(Json, OnceLock<Option<CostlyRegex>>),
+    Length(Box<Term>),
+    /// How many values it leads to.
+    Count(Box<Term>),
 }
 
 impl std::fmt::Debug for Term {
@@ -42,6 +49,8 @@ impl std::fmt::Debug for Term {
             Term::Here(steps) => write!(f, "@{steps:?}"),
             Term::Root(steps) => write!(f, "${steps:?}"),
             Term::Value(json, _) => write!(f, "{:?}", json.root().as_bytes()),
+            Term::Length(of) => write!(f, "length({of:?})"),
+            Term::Count(of) => write!(f, "count({of:?})"),
         }
     }
 }
@@ -61,17 +70,59 @@ impl Term {
         Term::Value(value, OnceLock::new())
     }
 
-    /// The first value that it leads to.
-    fn find<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> Option<Item<'a>> {
+    /// The values that it leads to.
+    fn find<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> Operands<'a> {
         let (from, steps) = match self {
-            Term::Here(steps) if steps.is_empty() => return Some(here),
             Term::Here(steps) => (here, steps),
             Term::Root(steps) => (search.root, steps),
-            Term::Value(value, _) => return Some(value.root()),
+            Term::Value(value, _) => return [Operand::Item(value.root())].into(),
+            Term::Length(of) => {
+                let length = single(&of.find(search, here)).and_then(|item| length(item, search.budget));
+                return length.into_iter().map(Operand::Count).collect();
+            }
+            Term::Count(of) => return [Operand::Count(of.find(search, here).len())].into(),
         };
-        let mut found = None;
-        search.follow(from, steps, &mut |item| _ = found.get_or_insert(item));
+        let mut found = Operands::new();
+        search.follow(from, steps, &mut |item| {
+            // The list is dropped before the next value is judged.
+            match search.budget.expect_bytes(2 * size_of_val(&found[..])) {
+                Ok(()) => found.push(Operand::Item(item)),
+                Err(error) => _ = search.budget.refuse(error),
+            }
+        });
         found
+    }
+}
+
+/// A value of the document or of the path, or what a function has counted.
+#[derive(Clone, Copy)]
+enum Operand<'a> {
+    Item(Item<'a>),
+    Count(usize),
+}
+type Operands<'a> = SmallVec<[Operand<'a>; 1]>;
+
+impl<'a> Operand<'a> {
+    fn view(self) -> View<'a> {
+        match self {
+            Operand::Item(item) => item.view(),
+            Operand::Count(count) => View::Int(count as i64),
+        }
+    }
+}
+
+fn single<'a>(operands: &[Operand<'a>]) -> Option<Item<'a>> {
+    if let [Operand::Item(item)] = operands { Some(*item) } else { None }
+}
+
+/// Characters of a string, or members. `None`: it has neither.
+fn length(item: Item<'_>, budget: &Budget) -> Option<usize> {
+    match item.view() {
+        View::String(text) if budget.has_time(text.len()) => {
+            Some(text.iter().filter(|byte| **byte & 0xC0 != 0x80).count())
+        }
+        View::Array(members) | View::Object(members) => Some(members.len()),
+        _ => None,
     }
 }
 
@@ -79,45 +130,66 @@ impl Filter {
     pub fn holds<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> bool {
         match self {
             _ if !search.budget.has_time(VISIT_NS) => false,
-            Filter::Exists(term) => term.find(search, here).is_some(),
+            Filter::Exists(term) => !term.find(search, here).is_empty(),
             Filter::Not(filter) => !filter.holds(search, here),
             Filter::All(all) => all.iter().all(|filter| filter.holds(search, here)),
             Filter::Any(any) => any.iter().any(|filter| filter.holds(search, here)),
-            Filter::Compare(Comparison::Matches, left, right) => matches(search, here, left, right),
+            Filter::Compare(comparison @ (Comparison::Matches | Comparison::MatchesWhole), left, right) => {
+                matches(search, here, left, right, *comparison == Comparison::MatchesWhole)
+            }
             Filter::Compare(comparison, left, right) => {
-                let order = match (left.find(search, here), right.find(search, here)) {
-                    (Some(left), Some(right)) => compare(left, right, search.budget),
-                    // What is not there is like nothing, not even like what is not there either.
-                    _ => None,
-                };
-                match comparison {
-                    Comparison::Equal => order == Some(Ordering::Equal),
-                    Comparison::Different => order != Some(Ordering::Equal),
-                    Comparison::Below => order == Some(Ordering::Less),
-                    Comparison::AtMost => matches!(order, Some(Ordering::Less | Ordering::Equal)),
-                    Comparison::Above => order == Some(Ordering::Greater),
-                    _ => matches!(order, Some(Ordering::Greater | Ordering::Equal)),
+                let (left, mut right) = (left.find(search, here), right.find(search, here));
+                if let (Comparison::In, [one]) = (comparison, &right[..]) {
+                    right = match one.view() {
+                        View::Array(members) => search.each(members).map(Operand::Item).collect(),
+                        _ => Operands::new(),
+                    };
                 }
+                let is_wanted = |order: Ordering| match comparison {
+                    Comparison::Below => order.is_lt(),
+                    Comparison::AtMost => order.is_le(),
+                    Comparison::Above => order.is_gt(),
+                    Comparison::AtLeast => order.is_ge(),
+                    _ => order.is_eq(),
+                };
+                // As in Redis 8.8, one of several values is enough. What is not there equals nothing.
+                let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (*left, *right)));
+                let mut pairs = pairs.take_while(|_| search.budget.has_time(MEMBER_NS));
+                let is_any =
+                    pairs.any(|(left, right)| compare(left, right, search.budget).is_some_and(is_wanted));
+                is_any != (*comparison == Comparison::Different)
             }
         }
     }
 }
 
-fn matches<'a>(search: &Search<'a, '_>, here: Item<'a>, left: &'a Term, right: &'a Term) -> bool {
-    let (Some(left), Some(by)) = (left.find(search, here), right.find(search, here)) else { return false };
-    let (View::String(text), View::String(by)) = (left.view(), by.view()) else { return false };
-    let pattern = |is_kept| CostlyRegex::new(std::str::from_utf8(by).ok()?, true, is_kept, search.budget);
-    let is_match = |pattern: &Option<CostlyRegex>| {
-        pattern.as_ref().is_some_and(|pattern| pattern.is_match(text, search.budget))
+fn matches<'a>(
+    search: &Search<'a, '_>,
+    here: Item<'a>,
+    left: &'a Term,
+    right: &'a Term,
+    is_whole: bool,
+) -> bool {
+    let Some(View::String(by)) = single(&right.find(search, here)).map(Item::view) else { return false };
+    let pattern = |is_kept| {
+        let source = std::str::from_utf8(by).ok()?;
+        let whole = is_whole.then(|| format!("^(?:{source})$"));
+        CostlyRegex::new(whole.as_deref().unwrap_or(source), true, is_kept, search.budget)
     };
-    match right {
-        Term::Value(_, known) => is_match(known.get_or_init(|| pattern(true))),
-        _ => is_match(&pattern(false)),
-    }
+    left.find(search, here).iter().any(|operand| {
+        let View::String(text) = operand.view() else { return false };
+        let is_match = |pattern: &Option<CostlyRegex>| {
+            pattern.as_ref().is_some_and(|pattern| pattern.is_match(text, search.budget))
+        };
+        match right {
+            Term::Value(_, known) => is_match(known.get_or_init(|| pattern(true))),
+            _ => is_match(&pattern(false)),
+        }
+    })
 }
 
 /// `None`: one is neither above nor below the other, or the budget has ended.
-fn compare(left: Item<'_>, right: Item<'_>, budget: &Budget) -> Option<Ordering> {
+fn compare(left: Operand<'_>, right: Operand<'_>, budget: &Budget) -> Option<Ordering> {
     match (left.view(), right.view()) {
         (View::Int(a), View::Int(b)) => Some(a.cmp(&b)),
         (View::Uint(a), View::Uint(b)) => Some(a.cmp(&b)),
@@ -127,11 +199,14 @@ fn compare(left: Item<'_>, right: Item<'_>, budget: &Budget) -> Option<Ordering>
             budget.has_time(a.len().min(b.len()) / BYTES_IN_NS).then(|| a.cmp(b))
         }
         (View::Bool(a), View::Bool(b)) => Some(a.cmp(&b)),
-        (a, b) => match (number(a), number(b)) {
-            (Some(a), Some(b)) => a.partial_cmp(&b),
+        (a, b) => match (number(a).zip(number(b)), left, right) {
+            (Some((a, b)), ..) => a.partial_cmp(&b),
             // Arrays and objects are compared member by member.
-            _ if !budget.has_time(4 * left.as_bytes().len().min(right.as_bytes().len())) => None,
-            _ => (left == right).then_some(Ordering::Equal),
+            (None, Operand::Item(left), Operand::Item(right)) => {
+                let has_time = budget.has_time(4 * left.as_bytes().len().min(right.as_bytes().len()));
+                (has_time && left == right).then_some(Ordering::Equal)
+            }
+            _ => None,
         },
     }
 }

@@ -3,10 +3,13 @@
 use super::filter::{Comparison, Filter, Term};
 use super::{Selector, Step};
 use smallvec::SmallVec;
-use storage::value::json::Json;
+use storage::value::json::{Json, Writer};
 
 /// Filters within each other.
 const DEPTH_MAX: usize = 64;
+
+/// The function as a method, behind a path in a filter.
+const LENGTH: &str = ".length()";
 
 /// A text and how far it was read. Spaces between words mean nothing.
 struct Reader<'t> {
@@ -74,6 +77,7 @@ impl<'t> Reader<'t> {
         let mut steps = Vec::new();
         loop {
             let step = match self.peek() {
+                Some(b'.') if self.text[self.at..].starts_with(LENGTH.as_bytes()) => return Ok(steps),
                 Some(b'.') if self.takes("..") => Step::Within(self.selector()?),
                 Some(b'.') => {
                     self.takes(".");
@@ -210,8 +214,19 @@ impl<'t> Reader<'t> {
             self.expect(")", "ge, gt, le, lt, eq, ne, re, and, or, '..'")?;
             return Ok(filter);
         }
+        for (name, comparison) in [("match(", Comparison::MatchesWhole), ("search(", Comparison::Matches)] {
+            if self.takes(name) {
+                let text = self.term()?;
+                self.expect(",", "','")?;
+                let pattern = self.term()?;
+                return self.expect(")", "')'").map(|()| Filter::Compare(comparison, text, pattern));
+            }
+        }
         let left = self.term()?;
-        const WORDS: [(&str, Comparison); 7] = [
+        if self.takes("nin") {
+            return Ok(Filter::Not(Box::new(Filter::Compare(Comparison::In, left, self.term()?))));
+        }
+        const WORDS: [(&str, Comparison); 8] = [
             (">=", Comparison::AtLeast),
             (">", Comparison::Above),
             ("<=", Comparison::AtMost),
@@ -219,6 +234,7 @@ impl<'t> Reader<'t> {
             ("==", Comparison::Equal),
             ("!=", Comparison::Different),
             ("=~", Comparison::Matches),
+            ("in", Comparison::In),
         ];
         match WORDS.into_iter().find(|(word, _)| self.takes(word)) {
             None => Ok(Filter::Exists(left)),
@@ -236,23 +252,55 @@ impl<'t> Reader<'t> {
     }
 
     fn term(&mut self) -> Result<Term> {
+        for (name, function) in [("length(", Term::Length as fn(_) -> _), ("count(", Term::Count)] {
+            if self.takes(name) {
+                let of = self.nested(Reader::term)?;
+                return self.expect(")", "')'").map(|()| function(Box::new(of)));
+            }
+        }
         match self.peek() {
             Some(from @ (b'@' | b'$')) => {
                 self.at += 1;
                 let steps = self.nested(Reader::steps)?;
-                Ok(if from == b'@' { Term::Here(steps) } else { Term::Root(steps) })
+                let term = if from == b'@' { Term::Here(steps) } else { Term::Root(steps) };
+                Ok(if self.takes(LENGTH) { Term::Length(Box::new(term)) } else { term })
             }
             Some(b'"' | b'\'') => Ok(Term::text(&self.string()?)),
             _ => {
-                let start = self.at;
-                let word = self.while_next(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
-                match Json::parse(word) {
-                    Ok(value) => Ok(Term::value(value)),
-                    Err(_) => {
-                        self.at = start;
-                        Err(self.error("single_filter"))
-                    }
+                let (start, mut text) = (self.at, Vec::new());
+                let value = self.literal(&mut text).ok().and_then(|()| Json::parse(&text).ok());
+                value.map(Term::value).ok_or_else(|| {
+                    self.at = start;
+                    self.error("single_filter")
+                })
+            }
+        }
+    }
+
+    /// Appends a number, a word, an array or an object as JSON. Its strings may have single quotes.
+    fn literal(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        let mut depth = 0usize;
+        loop {
+            match self.peek() {
+                Some(b'"' | b'\'') => {
+                    let mut writer = Writer::default();
+                    writer.string(&self.string()?);
+                    out.extend(Json::from_bytes(writer.as_bytes()).to_text());
                 }
+                Some(sign @ (b'[' | b'{' | b']' | b'}' | b',' | b':'))
+                    if depth > 0 || b"[{".contains(&sign) =>
+                {
+                    depth = depth + usize::from(b"[{".contains(&sign)) - usize::from(b"]}".contains(&sign));
+                    out.push(sign);
+                    self.at += 1;
+                }
+                _ => match self.while_next(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte)) {
+                    [] => return Err(self.error("single_filter")),
+                    word => out.extend([word, b" "].concat()),
+                },
+            }
+            if depth == 0 {
+                return Ok(());
             }
         }
     }

@@ -62,6 +62,35 @@ fn paths_find_what_they_find_in_redisjson() {
     assert_eq!(all, r#" {"b":[1,{"c":2}]} 3 [1,{"c":2}] 1 {"c":2} 2"#);
 }
 
+/// By the grammar and the rules of Redis 8.10.
+#[test]
+fn filters_have_lists_and_functions() {
+    for (path, expected) in [
+        ("$.b[?(@.p in [9, 12.0, 'x'])].p", " 12 9"),
+        (r#"$.b[?(@.c nin ["y"])].p"#, " 8.95 9"),
+        ("$.b[?(2 in @.q)].q", " [1,2]"),
+        ("$.l[?(@ in $.b[*].p)]", " 9"),
+        ("$.l[?(@ in 3)]", ""),
+        ("$.b[?(@.q == [1,2])].q", " [1,2]"),
+        ("$.b[?(@ == {'p':12, 'c':'y'})].p", " 12"),
+        ("$.b[?(@.q[*] == 2)].q", " [1,2]"),
+        ("$.b[?(length(@) > 2)].p", " 9"),
+        ("$.b[?(@.q.length() == 2)].q", " [1,2]"),
+        ("$.b[?(length(@.p) == 1)]", ""),
+        ("$.e[?(length('né') == 2)]", " 10"),
+        ("$.b[?(count(@.*) == 1)].q", " [1,2]"),
+        ("$.b[?match(@.c, 'x|z')].p", " 8.95 9"),
+        ("$.e[?(match('abc', 'b') || !search('abc', 'b'))]", ""),
+    ] {
+        assert_eq!(found(SHOP, path), expected, "{path}");
+    }
+    for path in
+        ["$.l.length()", "$.l[?(@ in [1,)]", "$.l[?(@ in [1 2])]", "$.l[?(abs(@) > 1)]", "$.l[?(@ + 1 > 2)]"]
+    {
+        assert!(Path::parse(path.as_bytes()).is_err(), "{path}");
+    }
+}
+
 #[test]
 fn what_is_no_path_is_refused() {
     for (path, begin) in [
