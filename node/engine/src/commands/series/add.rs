@@ -14,12 +14,16 @@ use crate::keys::{Budget, Keys};
 use crate::settings::notify;
 use crate::spec::{Arg, Command, Handler, KeySpec, flag, key};
 use crate::text::number::{parse_f64, parse_i64};
+use std::collections::BTreeMap;
 use storage::value::series::{DuplicatePolicy, Sample};
 use storage::{Linking, Series};
 
 /// The last word of a TS.ADD in the replication stream that another region has caused. Destinations stay as they are: that
 /// region sends their samples too. Redis overlooks the word.
 pub(crate) const MERGED: &[u8] = b"MERGED";
+
+/// So many samples of one command cannot keep each other busy for more than milliseconds.
+const UNCOUNTED_SAMPLES_MAX: usize = 1024;
 
 const TIME: Arg = Arg::string("timestamp");
 const VALUE: Arg = Arg::double("value");
@@ -92,6 +96,9 @@ fn madd(cx: &mut Cx) -> Result<(), Error> {
             if cx.keys.engine.keyspace.may_have_rules(cx.keys.place(key).slot) {
                 prepare(cx.keys, &budget, key, parse_time(time).unwrap_or(cx.keys.now_ms as u64))?;
             }
+        }
+        if items.len() > UNCOUNTED_SAMPLES_MAX && !budget.is_unlimited() {
+            count_backfill(cx.keys, &budget, items)?;
         }
     }
     let mut now = itoa::Buffer::new();
@@ -275,6 +282,32 @@ fn prepare(keys: &mut Keys<'_>, budget: &Budget, key: &[u8], time: u64) -> Resul
         }
     }
     keys.reach_partners(key)
+}
+
+/// A late sample also has the samples computed again that its own command has put into its buckets.
+fn count_backfill(keys: &mut Keys<'_>, budget: &Budget, items: &[[&[u8]; 3]]) -> Result<(), Error> {
+    let mut added = BTreeMap::<&[u8], (Option<u64>, BTreeMap<(usize, u64), usize>)>::new();
+    for [key, time, _] in items {
+        let time = parse_time(time).unwrap_or(keys.now_ms as u64);
+        if !keys.engine.keyspace.may_have_rules(keys.place(key).slot) {
+            continue;
+        }
+        let Ok(series) = peek(keys, key) else { continue };
+        let (newest, counts) = added.entry(key).or_default();
+        let is_counted = series.last().is_some_and(|last| time <= last.time);
+        let is_late = is_counted || newest.is_some_and(|newest| time <= newest);
+        *newest = Some(time).max(*newest);
+        for (number, rule) in series.rules().iter().enumerate() {
+            let bucket = rule.buckets.at(time);
+            let count = counts.entry((number, bucket.start)).or_default();
+            if is_late {
+                let before = if is_counted { 0 } else { series.cost_of(bucket.start, bucket.end) };
+                budget.spend((before + *count) * SAMPLE_NS)?;
+            }
+            *count += 1;
+        }
+    }
+    Ok(())
 }
 
 /// `chosen`: in the place of the series' policy. `Err`: nothing has changed.

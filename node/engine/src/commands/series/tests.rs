@@ -170,3 +170,14 @@ fn a_waiting_reader_is_served_by_the_sample_that_completes_its_count() {
         assert!(r.letters.0.lock().unwrap()[0].1.starts_with(&format!("*{count}\r\n")));
     }
 }
+
+#[test]
+fn late_samples_of_one_command_count_for_each_other() {
+    let mut runner = crate::testing::Runner::default();
+    runner.all(&["TS.CREATE {s}", "TS.CREATE {s}day", "TS.CREATERULE {s} {s}day AGGREGATION avg 86400000"]);
+    let madd = |seconds: &mut dyn Iterator<Item = u64>| {
+        format!("TS.MADD{}", String::from_iter(seconds.map(|second| format!(" {{s}} {} 1", second * 1000))))
+    };
+    assert!(runner.run(&madd(&mut (0..86_400).rev())).contains("limit of 3 seconds"));
+    assert!(runner.run(&madd(&mut (0..86_400))).starts_with("*86400\r\n:0\r\n"));
+}
