@@ -388,6 +388,9 @@ impl Decoder {
 
     fn header(&mut self, input: &mut Input<'_>) -> Result<Event, Stop> {
         let magic = input.take(9)?;
+        if magic.starts_with(b"VCS") {
+            return Err(Stop::Unsupported(unread::COMPRESSED_FILE.into()));
+        }
         let (is_valkey, digits) = match magic {
             [b'R', b'E', b'D', b'I', b'S', digits @ ..] => (false, digits),
             [b'V', b'A', b'L', b'K', b'E', b'Y', digits @ ..] => (true, digits),

@@ -760,6 +760,7 @@ fn files_of_newer_versions_are_refused_only_for_what_they_hold() {
     for (magic, number, what) in [
         (b"REDIS0017", 241, "never evicted"),
         (b"REDIS0017", 243, "metadata of a module"),
+        (b"VCS\x01\x01\0\0\x04\x22", 0, "rdbcompression yes"),
         (b"VALKEY082", 242, "writes"),
         (b"VALKEY082", 243, "a slot that is being imported"),
     ] {

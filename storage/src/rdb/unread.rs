@@ -3,6 +3,10 @@
 //!
 //! The numbers are those of Valkey's `src/rdb.h` and of RedisShake's `internal/rdb/types`.
 
+/// Such a file begins with `VCS`.
+pub(super) const COMPRESSED_FILE: &str =
+    "a file that Valkey has compressed as a whole. Set 'rdbcompression yes' there, and save again";
+
 /// What a value of such a type is.
 pub(super) fn value(number: u8, is_valkey: bool) -> String {
     let what = match (is_valkey, number) {
@@ -28,7 +32,7 @@ pub(super) fn at_key(key: &[u8], what: &str, can_skip: bool) -> String {
 /// As [`at_key`], of a mark that is not read.
 pub(super) fn mark(number: u8, is_valkey: bool) -> String {
     let what = match (is_valkey, number) {
-        (false, 241) => "a key that is never evicted",
+        (false, 241) => "a key that is never evicted, since BLESS has marked it",
         (false, 243) => "metadata of a module at a key",
         (true, 242) => "writes that came during the save",
         (true, 243) => "a slot that is being imported",
