@@ -26,6 +26,8 @@ impl<E: Env> Shared<E> {
         let is_per_shard = config.get("router-consistency") == "per-shard";
         self.state.is_routed_per_shard.store(is_per_shard, Ordering::Relaxed);
         self.engine.search.set_defaults(crate::config::search::defaults(config));
+        let style = ::search::reply_style::ReplyStyle::named(config.get("search-replies"));
+        self.engine.search.set_reply_style(style.expect("checked when it was set"));
         self.engine.keyspace.query_share().set_max(crate::memory::queries::bytes_max(config));
         let reserved = config.get("maxclients-reserved").parse().expect("checked when it was set");
         *self.clients.reserve() =

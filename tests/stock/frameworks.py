@@ -149,7 +149,8 @@ def redis_insight(client):
     check({b"search", b"ReJSON"} <= {module[1] for module in client.call("MODULE", "LIST")}, "MODULE LIST")
     for line, wanted in [
         ("FLUSHALL", b"OK"), ('JSON.SET ri:1 $ {"name":"Wren","sizes":[48]} NX', b"OK"),
-        ("FT.INFO ri", b"Unknown index name"), ("FT.CREATE ri ON json PREFIX 1 ri: SCHEMA $.name text $.area geoshape", b"OK"),
+        ("FT.INFO ri", b"SEARCH_INDEX_NOT_FOUND Index not found: ri; Unknown index name"),
+        ("FT.CREATE ri ON json PREFIX 1 ri: SCHEMA $.name text $.area geoshape", b"OK"),
         ("FT._LIST", [b"ri"]), ("FT.CONFIG GET MAXSEARCHRESULTS", [[b"MAXSEARCHRESULTS", b"1000000"]]),
         ("FT.SEARCH ri wren NOCONTENT LIMIT 0 500", [1, b"ri:1"]), ("TYPE ri:1", b"ReJSON-RL"), ("JSON.TYPE ri:1 $", [b"object"]),
         ("JSON.OBJKEYS ri:1 $", [[b"name", b"sizes"]]), ("JSON.OBJLEN ri:1 $", [2]), ('JSON.STRLEN ri:1 $["name"]', [4]),

@@ -84,7 +84,7 @@ const SEARCH: [&str; 12] = [
     "expression",
     "value settings",
     "work args",
-    "language bits error scorer watch",
+    "language bits error reply_style scorer watch",
 ];
 
 /// Modules, such as `peer::pool`, each with those that it names.

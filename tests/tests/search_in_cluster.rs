@@ -75,7 +75,10 @@ fn any_node_answers_for_all_documents() {
         assert_eq!(ask(client, "FT.TAGVALS docs tag"), "t0 t1 t2 t3 t4");
         let info = ask(client, "FT.INFO docs");
         assert!(info.contains(&format!("num_docs {DOCUMENTS} ")), "{info}");
-        assert_eq!(ask(client, "FT.SEARCH nothing *"), "nothing: no such index");
+        assert_eq!(
+            ask(client, "FT.SEARCH nothing *"),
+            "SEARCH_INDEX_NOT_FOUND Index not found: nothing; nothing: no such index"
+        );
     }
     let first = &mut clients[0];
     assert_eq!(ask(first, "FT.CREATE docs SCHEMA n NUMERIC"), "Index already exists");
@@ -85,7 +88,10 @@ fn any_node_answers_for_all_documents() {
     first.ok("FT.ALIASADD other docs");
     assert_eq!(ask(first, "FT.SEARCH other @n:[7_7] NOCONTENT"), "1 doc:7");
     first.ok("FT.DROPINDEX docs DD");
-    assert_eq!(ask(first, "FT.SEARCH other *"), "other: no such index");
+    assert_eq!(
+        ask(first, "FT.SEARCH other *"),
+        "SEARCH_INDEX_NOT_FOUND Index not found: other; other: no such index"
+    );
     assert_eq!(cluster.client().ok("DBSIZE").as_int(), Some(0));
 }
 

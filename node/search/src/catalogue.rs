@@ -7,6 +7,7 @@ use crate::args::Args;
 use crate::error::{Error, Result};
 use crate::index::{Common, Index, Room, Synonyms, word_bytes};
 use crate::prefixes::{Covering, Prefixes};
+use crate::reply_style::ReplyStyle;
 use crate::results::parts::leaving::Leaving;
 use crate::results::rows::{Row, Rows};
 use crate::schema::Schema;
@@ -39,6 +40,7 @@ pub struct Catalogue {
     turn: Mutex<usize>,
     cursors: Mutex<Cursors>,
     defaults: RwLock<Defaults>,
+    reply_style: RwLock<ReplyStyle>,
     /// For timeouts. Without one time stands still.
     clock: Option<Box<dyn Fn() -> Mono + Send + Sync>>,
     /// Saved links that came before their index: a node of a cluster loads its file before it has the topology.
@@ -113,7 +115,7 @@ struct Cursor {
     used_ms: i64,
 }
 
-pub(crate) const NO_INDEX: Error = Error::text("Unknown index name");
+pub(crate) const NO_INDEX: &str = "Unknown index name";
 const NO_CURSOR: Error = Error::text("Cursor not found");
 
 impl Catalogue {
@@ -276,7 +278,8 @@ impl Catalogue {
     /// FT.ALTER: `args` begin with the name.
     pub fn alter(&self, args: &[&[u8]], now_ms: i64) -> Result<Arc<Index>> {
         const ARITY: Error = Error::text("ERR wrong number of arguments for 'FT.ALTER' command");
-        let index = self.find(args.first().ok_or(ARITY)?, now_ms).ok_or(NO_INDEX)?;
+        let name = args.first().ok_or(ARITY)?;
+        let index = self.find(name, now_ms).ok_or_else(|| Error::index_not_found(name, NO_INDEX))?;
         let mut rest = Args::new(&args[1..]);
         // Its own documents are read again in any case: what they lack counts as missing.
         let skips_scan = rest.word("SKIPINITIALSCAN");
@@ -302,7 +305,7 @@ impl Catalogue {
     pub fn add_alias(&self, alias: &[u8], name: &[u8], may_replace: bool) -> Result<()> {
         self.change(|names| {
             if !names.indexes.contains_key(name) {
-                return Err(Error::text("Unknown index name (or name is an alias itself)"));
+                return Err(Error::index_not_found(name, "Unknown index name (or name is an alias itself)"));
             }
             if names.indexes.contains_key(alias) || !may_replace && names.aliases.contains_key(alias) {
                 return Err(Error::text("Alias already exists"));
@@ -421,6 +424,14 @@ impl Catalogue {
 
     pub fn defaults(&self) -> Defaults {
         *self.defaults.read().unwrap_or_else(PoisonError::into_inner)
+    }
+    #[doc(hidden)]
+    pub fn reply_style(&self) -> ReplyStyle {
+        *self.reply_style.read().unwrap_or_else(PoisonError::into_inner)
+    }
+    #[doc(hidden)]
+    pub fn set_reply_style(&self, style: ReplyStyle) {
+        *self.reply_style.write().unwrap_or_else(PoisonError::into_inner) = style;
     }
     /// Settings of FT.CONFIG.
     pub fn settings(&self) -> Vec<(&'static str, String)> {

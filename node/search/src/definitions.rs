@@ -116,16 +116,17 @@ impl Catalogue {
         match (name.as_slice(), &command[1..]) {
             (b"FT.CREATE", args) => self.create(args, seed, now_ms, is_replayed).map(drop)?,
             (b"FT.ALTER", args) => self.alter(args, now_ms).map(drop)?,
-            (b"FT.DROPINDEX", [name, ..]) => {
-                self.remove(name).map(drop).ok_or(Error::text("Unknown Index name"))?
-            }
+            (b"FT.DROPINDEX", [name, ..]) => self
+                .remove(name)
+                .map(drop)
+                .ok_or_else(|| Error::index_not_found(name, "Unknown Index name"))?,
             (b"FT.ALIASADD", [alias, name]) => self.add_alias(alias, name, is_replayed)?,
             (b"FT.ALIASUPDATE", [alias, name]) => self.add_alias(alias, name, true)?,
             (b"FT.ALIASDEL", [alias]) => self.remove_alias(alias)?,
             (b"FT.DICTADD", [name, words @ ..]) => return Ok(Some(self.add_words(name, words))),
             (b"FT.DICTDEL", [name, words @ ..]) => return Ok(Some(self.remove_words(name, words))),
             (b"FT.SYNUPDATE", [name, group, words @ ..]) => {
-                let index = self.find(name, now_ms).ok_or(NO_INDEX)?;
+                let index = self.find(name, now_ms).ok_or_else(|| Error::index_not_found(name, NO_INDEX))?;
                 let mut words = Args::new(words);
                 words.word("SKIPINITIALSCAN");
                 self.add_synonyms(&index, group, &words.collect::<Vec<_>>());

@@ -15,6 +15,11 @@ impl Error {
     pub fn new(text: String) -> Error {
         Error(Cow::Owned(text))
     }
+    /// As Redis 8.8 begins it. Programs that were written for RediSearch 2 look for the words of `earlier`.
+    #[doc(hidden)]
+    pub fn index_not_found(name: &[u8], earlier: impl fmt::Display) -> Error {
+        Error::new(format!("SEARCH_INDEX_NOT_FOUND Index not found: {}; {earlier}", shown(name)))
+    }
     pub fn into_text(self) -> Cow<'static, str> {
         self.0
     }

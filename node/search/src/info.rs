@@ -1,9 +1,11 @@
 //! The reply of FT.INFO, and the section `search` of INFO.
 
+use crate::args::Args;
 use crate::catalogue::Catalogue;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::index::Index;
 use crate::index::statistics::{MISFIT, Misfits, Renewals};
+use crate::matching::options::Options;
 use crate::schema::{Field, Kind, Schema};
 use crate::value::codec::{Reader, put_bytes, put_float, put_len};
 use proto::lock;
@@ -26,6 +28,8 @@ pub struct Sums {
     last_key: Vec<u8>,
     /// The part of the keys that was looked at.
     progress: f64,
+    /// The same at the node that is the farthest.
+    progress_max: f64,
     /// By dialect.
     queries: [u64; 4],
     renewals: Renewals,
@@ -39,6 +43,7 @@ impl Sums {
         let last_key = index.failures.last_key.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (statistics, renewals) = (&index.statistics, *lock(&index.statistics.renewals));
         let (bytes, shelf) = (index.bytes() as u64, generation.shelf());
+        let progress = if generation.is_filled() { 1.0 } else { generation.progress() };
         Sums {
             living: shelf.table.living as u64,
             given: shelf.table.given.into(),
@@ -49,7 +54,8 @@ impl Sums {
             bytes,
             failures: index.failures.count.load(Ordering::Relaxed),
             last_key,
-            progress: if generation.is_filled() { 1.0 } else { generation.progress() },
+            progress,
+            progress_max: progress,
             queries: statistics.queries.each_ref().map(|count| count.load(Ordering::Relaxed)),
             renewals,
             misfits: lock(&statistics.misfits).clone(),
@@ -87,7 +93,9 @@ impl Sums {
             if !last_key.is_empty() {
                 sums.last_key = last_key.to_vec();
             }
-            sums.progress = sums.progress.min(reader.float()?);
+            let progress = reader.float()?;
+            (sums.progress, sums.progress_max) =
+                (sums.progress.min(progress), sums.progress_max.max(progress));
             // The part of an earlier release ends here.
             if !reader.rest().is_empty() {
                 sums.add_statistics(&mut reader)?;
@@ -136,6 +144,57 @@ pub fn totals(catalogue: &Catalogue) -> Vec<(&'static str, u64)> {
     // Whether a query has used it.
     fields.extend(dialects.into_iter().enumerate().map(|(dialect, name)| (name, queries(dialect).min(1))));
     fields
+}
+
+/// The words that Valkey's FT.INFO takes.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Scope {
+    /// No word: all that is known, of all primaries.
+    All,
+    Local,
+    Primary,
+    Cluster,
+}
+
+impl Scope {
+    /// Reads the arguments behind the name of the index.
+    pub fn parse(args: &[&[u8]]) -> Result<Scope> {
+        const WORDS: [(&str, Scope); 3] =
+            [("LOCAL", Scope::Local), ("PRIMARY", Scope::Primary), ("CLUSTER", Scope::Cluster)];
+        let (mut args, mut scope) = (Args::new(args), Scope::All);
+        while !args.is_empty() {
+            if let Some((_, named)) = WORDS.iter().find(|(word, _)| args.word(word)) {
+                scope = *named;
+            } else if !Options::reads_shard_option(&mut args) {
+                return Err(Error::text("ERR wrong number of arguments for 'ft.info' command"));
+            }
+        }
+        Ok(scope)
+    }
+}
+
+#[doc(hidden)]
+pub fn reply_about(scope: Scope, catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply) {
+    let is_filled = sums.progress >= 1.0;
+    catalogue.reply_style().write(out, |out| match scope {
+        Scope::All | Scope::Local => reply(catalogue, index, sums, out),
+        Scope::Primary => out.fields(|f| {
+            f.text("mode", "primary");
+            f.text("index_name", &index.name);
+            f.text("num_docs", sums.living.to_string());
+            f.text("num_records", sums.postings.to_string());
+            f.text("hash_indexing_failures", sums.failures.to_string());
+        }),
+        Scope::Cluster => out.fields(|f| {
+            f.text("mode", "cluster");
+            f.text("index_name", &index.name);
+            f.text("backfill_in_progress", if is_filled { "0" } else { "1" });
+            f.text("backfill_complete_percent_max", format!("{:.6}", sums.progress_max));
+            f.text("backfill_complete_percent_min", format!("{:.6}", sums.progress));
+            f.text("state", if is_filled { "ready" } else { "backfill_in_progress" });
+        }),
+    });
 }
 
 pub fn reply(catalogue: &Catalogue, index: &Index, sums: &Sums, out: &mut Reply) {

@@ -21,6 +21,8 @@ mod language;
 mod matching;
 mod prefixes;
 pub mod query;
+#[doc(hidden)]
+pub mod reply_style;
 mod results;
 pub mod schema;
 mod scorer;

@@ -154,6 +154,21 @@ impl Schema {
         } else if args.word("STOPWORDS") {
             self.stop_words = args.counted("STOPWORDS")?.iter().map(|word| lower(word)).collect();
             self.has_own_stop_words = true;
+        } else if args.word("NOSTOPWORDS") {
+            (self.stop_words, self.has_own_stop_words) = (BTreeSet::new(), true);
+        } else if args.word("WITHOFFSETS") {
+            // Valkey's word for the default.
+        } else if args.word("MINSTEMSIZE") {
+            if !args.word("4") {
+                return Err(Error::text("MINSTEMSIZE must be 4. For all indexes, set search-min-stem-len"));
+            }
+        } else if args.word("PUNCTUATION") {
+            return Err(Error::text("PUNCTUATION is not supported: words end where they do in RediSearch"));
+        } else if args.word("INDEXALL") {
+            // Any index lists all its documents.
+            if !args.word("ENABLE") && !args.word("DISABLE") {
+                return Err(Error::text("Invalid argument for `INDEXALL`, use ENABLE/DISABLE"));
+            }
         } else if args.word("TEMPORARY") {
             let seconds = integer(args.next().unwrap_or_default()).and_then(|s| u64::try_from(s).ok());
             let wrong = || bad("TEMPORARY", "Could not convert argument to expected type");
@@ -345,6 +360,8 @@ impl Field {
                 }
             } else if args.word("WITHSUFFIXTRIE") {
                 self.has_suffixes = true;
+            } else if args.word("NOSUFFIXTRIE") {
+                self.has_suffixes = false;
             } else {
                 self.kind = Kind::Text { weight, is_stemmed };
                 if !self.flag(args) {

@@ -853,6 +853,13 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "Longest time that a cursor is kept without being read, in ms.",
     )),
+    d(
+        "search-replies",
+        Enum(::search::reply_style::ReplyStyle::NAMES),
+        "redis",
+        Any,
+        "Whose search replies clients get: redis-stack has the older shape of FT.PROFILE, and valkey arrays in RESP3 too.",
+    ),
     cluster_wide(d("search-default-dialect", Int(1, 4), "1", Any, "Dialect of queries without DIALECT.")),
     cluster_wide(d(
         "search-default-scorer",

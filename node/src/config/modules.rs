@@ -18,6 +18,9 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("valkeyldap", "Users log in with the passwords of their ACL rules only"),
 ];
 
+/// What the clients of Valkey's search module expect.
+const AS_VALKEY: [(&str, &str); 2] = [("search-replies", "valkey"), ("search-default-dialect", "2")];
+
 /// Arguments whose directive has another name.
 const RENAMED: &[(&str, &str)] = &[
     ("chunktype", "encoding"),
@@ -51,6 +54,12 @@ pub(super) fn load(config: &mut Config, words: &[String]) -> Result<(), String> 
         "Shoal loads no modules. Search, JSON, Bloom filters, time series, graphs and vector sets are built in, and this is none of them",
     )?;
     config.notes.insert(file.into(), format!("The module {file} is not loaded. Shoal needs no file for it."));
+    if ["search", "valkeysearch"].contains(&module) {
+        for (name, value) in AS_VALKEY {
+            config.set_by_modules.insert(name);
+            config.set(name, &[value.into()], true).expect("the directive takes it");
+        }
+    }
     let mut arguments = arguments.iter().map(String::as_str).peekable();
     while let Some(name) = arguments.next() {
         let value = match SWITCHES.contains(&letters(name).as_str()) {

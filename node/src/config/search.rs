@@ -27,7 +27,8 @@ const IRREGULAR: [(&str, &str); 14] = [
 pub fn named() -> impl Iterator<Item = (String, &'static Directive)> {
     let all =
         DIRECTIVES.iter().filter_map(|directive| Some((directive.name.strip_prefix(PREFIX)?, directive)));
-    all.flat_map(|(short, directive)| {
+    // It is Shoal's own.
+    all.filter(|(short, _)| *short != "replies").flat_map(|(short, directive)| {
         let mut names: Vec<String> =
             IRREGULAR.iter().filter(|(_, of)| *of == short).map(|(name, _)| name.to_string()).collect();
         if names.is_empty() {

@@ -7,12 +7,16 @@ use crate::shared::Shared;
 use crate::worker::host::HostCx;
 use search::parts::codec::BROKEN;
 use search::parts::{FIGURES_MARK, Figures};
+use search::reply_style::Warnings;
 use search::settings::Defaults;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// So long no figures are asked for after a node has refused them: each refusal costs the connections.
 const PLAIN_US: u64 = 1_000_000;
+
+/// What each primary has found, and what holds for all of them.
+pub type Parts = (Vec<Vec<u8>>, Warnings);
 
 /// FT.SEARCH, FT.AGGREGATE or FT.HYBRID of a client.
 pub struct Query {
@@ -31,7 +35,7 @@ impl Query {
     }
 
     /// The parts of all primaries. `Err`: the text for the client.
-    pub async fn ask_all<E: Env>(self, shared: Arc<Shared<E>>) -> Result<Vec<Vec<u8>>, String> {
+    pub async fn ask_all<E: Env>(self, shared: Arc<Shared<E>>) -> Result<Parts, String> {
         let (plain_until, now) = (&shared.state.plain_searches_until, shared.env.now().mono.0);
         let level = shared.lowest_level_of_primaries();
         if level.is_some() || now >= plain_until.load(Ordering::Relaxed) {
@@ -44,11 +48,12 @@ impl Query {
         }
         // A node runs an earlier release, so each scores by its own documents. A DIALECT of the client stands behind this one.
         let dialect: &[&[u8]] = &[b"DIALECT", &[b'0' + self.settings.dialect]];
-        ask_all(&shared, &self.question(2, if self.name == "ft.hybrid" { &[] } else { dialect })).await
+        let question = self.question(2, if self.name == "ft.hybrid" { &[] } else { dialect });
+        Ok((ask_all(&shared, &question).await?, Warnings::default()))
     }
 
     /// Each round but the last brings counts, the best score or the ends of patterns. So there are at most four.
-    async fn ask_in_rounds<E: Env>(&self, shared: &Arc<Shared<E>>) -> Result<Vec<Vec<u8>>, String> {
+    async fn ask_in_rounds<E: Env>(&self, shared: &Arc<Shared<E>>) -> Result<Parts, String> {
         let mut of_all = Figures::default();
         loop {
             let question =
@@ -58,7 +63,8 @@ impl Query {
                 answers.into_iter().map(|answer| Figures::of_answer(&answer)).collect();
             let (told, parts) = answers.map_err(|error| error.to_string())?;
             if !of_all.learn(&told, self.settings.expansions_max) {
-                return parts.into_iter().collect::<Option<_>>().ok_or_else(|| BROKEN.to_string());
+                let parts = parts.into_iter().collect::<Option<_>>().ok_or_else(|| BROKEN.to_string())?;
+                return Ok((parts, of_all.warnings()));
             }
         }
     }

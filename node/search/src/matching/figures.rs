@@ -165,6 +165,12 @@ impl Round {
 }
 
 impl Figures {
+    /// Of the figures of all nodes, after the last round.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> crate::reply_style::Warnings {
+        crate::reply_style::Warnings { has_cut_pattern: self.patterns.iter().any(|last| !last.is_empty()) }
+    }
+
     /// Adds what the nodes have told in a round to those of all. False: nothing is new that could change an answer.
     pub fn learn(&mut self, told: &[Figures], expansions_max: usize) -> bool {
         let (had_counts, had_best, known) = (self.counts.is_some(), self.best.is_some(), self.patterns.len());

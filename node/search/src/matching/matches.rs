@@ -28,6 +28,8 @@ pub struct Matches {
     pub generation: Arc<Generation>,
     pub(crate) table: Arc<Table>,
     pub plan: Plan,
+    #[doc(hidden)]
+    pub warnings: crate::reply_style::Warnings,
     pub(crate) scores: Scores,
     pub(crate) query: Query,
     options: Arc<Options>,
@@ -79,6 +81,7 @@ impl Matches {
             generation,
             table,
             plan,
+            warnings: work.warnings().get(),
             scores,
             query,
             options,

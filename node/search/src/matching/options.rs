@@ -32,7 +32,11 @@ pub struct Options {
     pub dialect: u8,
     pub(crate) parameters: Parameters,
     pub(crate) scorer: Scorer,
+    /// WITHCOUNT: an aggregation counts the rows behind its LIMIT too.
+    pub(crate) counts_all: bool,
     is_verbatim: bool,
+    /// False: words are expanded to their stems alone.
+    has_all_forms: bool,
     keeps_stop_words: bool,
     pub(crate) slop: Option<u32>,
     pub(crate) in_order: bool,
@@ -54,7 +58,9 @@ impl Options {
             dialect: defaults.dialect,
             parameters: BTreeMap::new(),
             scorer: defaults.scorer,
+            counts_all: false,
             is_verbatim: false,
+            has_all_forms: true,
             keeps_stop_words: false,
             slop: None,
             in_order: false,
@@ -103,10 +109,18 @@ impl Options {
         } else if args.word("PAYLOAD") {
             self.payload = args.next().map(<[u8]>::to_vec);
         } else if args.word("EXPANDER") {
-            // There is one.
-            args.next().ok_or_else(|| bad("EXPANDER", "Expected an argument, but none provided"))?;
-        } else if args.word("WITHCOUNT") || args.word("WITHOUTCOUNT") {
-            // All matches are counted in any case.
+            let name =
+                args.next().ok_or_else(|| bad("EXPANDER", "Expected an argument, but none provided"))?;
+            self.set_expander(name)?;
+        } else if args.word("WITHCOUNT") {
+            self.counts_all = true;
+        } else if args.word("WITHOUTCOUNT") {
+            self.counts_all = false;
+        } else if args.word("BM25STD_TANH_FACTOR") {
+            const WRONG: Error = Error::text("BM25STD_TANH_FACTOR must be between 1 and 10000 inclusive");
+            let factor = integer(args.next().unwrap_or_default()).filter(|n| (1..=10_000).contains(n));
+            self.settings.tanh_factor = factor.ok_or(WRONG)? as usize;
+        } else if Options::reads_shard_option(args) {
         } else if args.word("TIMEOUT") {
             let time = integer(args.next().unwrap_or_default()).filter(|time| *time >= 0);
             self.timeout_ms = time.ok_or(Error::text("TIMEOUT requires a non negative integer"))? as u64;
@@ -114,6 +128,26 @@ impl Options {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Valkey's words for what may be missing from an answer. Nothing ever is, which satisfies each of them.
+    pub(crate) fn reads_shard_option(args: &mut Args<'_>) -> bool {
+        ["ALLSHARDS", "SOMESHARDS", "CONSISTENT", "INCONSISTENT"].iter().any(|word| args.word(word))
+    }
+
+    /// As in RediSearch, a name that it does not have expands nothing.
+    fn set_expander(&mut self, name: &[u8]) -> Result<()> {
+        match name {
+            b"DEFAULT" => {}
+            b"SBSTEM" => self.has_all_forms = false,
+            b"PHONETIC" | b"SYNONYM" => {
+                return Err(Error::text(
+                    "EXPANDER takes DEFAULT and SBSTEM. The default adds sounds and synonyms",
+                ));
+            }
+            _ => self.is_verbatim = true,
+        }
+        Ok(())
     }
 
     /// Reads an option that limits which documents FT.SEARCH looks at. False as in [`Options::read`].
@@ -185,14 +219,11 @@ impl Options {
         let mut query = parse(text, &options)?;
         let language = self.language(schema);
         if !self.is_verbatim {
-            expand::expand_within(
-                &mut query.root,
-                schema,
-                &Stems::of(language),
-                &index.synonyms(),
-                &mut 0,
-                work,
-            )?;
+            let synonyms = if self.has_all_forms { index.synonyms() } else { Default::default() };
+            if !self.has_all_forms {
+                query.root.attributes.is_phonetic = Some(false);
+            }
+            expand::expand_within(&mut query.root, schema, &Stems::of(language), &synonyms, &mut 0, work)?;
         }
         if language.is_chinese() {
             crate::query::chinese::split_query(&mut query.root, stop_words)?;

@@ -11,6 +11,7 @@ use crate::matching::options::Options;
 use crate::matching::patterns::expand;
 use crate::matching::query_work::QueryWork;
 use crate::query::{Node, NodeKind, Pattern, Query};
+use crate::reply_style::Warnings;
 use crate::schema::{Field, Kind, Schema};
 use crate::value::shape::Shape;
 use crate::watch::Stage;
@@ -200,7 +201,15 @@ impl<'a> Planner<'a, '_> {
             {
                 Ok(Vec::new())
             }
-            _ => expand(self.generation, tags, pattern, self.options.expansions_max, self.work),
+            _ => {
+                let most = self.options.expansions_max;
+                let mut words = expand(self.generation, tags, pattern, most.saturating_add(1), self.work)?;
+                if words.len() > most {
+                    words.truncate(most);
+                    self.work.warnings().set(Warnings { has_cut_pattern: true });
+                }
+                Ok(words)
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use crate::index::document::Record;
 use crate::index::table::Table;
 use crate::matching::documents::{Documents, Judge, Read, Wanted};
 use crate::matching::figures::Round;
+use crate::reply_style::Warnings;
 use crate::schema::Field;
 use crate::value::pairs::Pairs;
 use crate::work::{AHEAD, Caller, Work};
@@ -22,6 +23,7 @@ pub(crate) type QueryWork<'a> = Work<'a, QueryCaller<'a>>;
 pub(crate) struct QueryCaller<'a> {
     documents: Option<RefCell<&'a mut dyn Documents>>,
     round: Option<Rc<Round>>,
+    warnings: Cell<Warnings>,
 }
 
 impl Caller for QueryCaller<'_> {
@@ -40,7 +42,13 @@ impl Default for QueryWork<'_> {
 impl<'a> QueryWork<'a> {
     pub fn new(documents: &'a mut dyn Documents) -> QueryWork<'a> {
         let (round, share) = (documents.round(), documents.query_share());
-        Work::of(QueryCaller { documents: Some(RefCell::new(documents)), round }, share)
+        Work::of(
+            QueryCaller { documents: Some(RefCell::new(documents)), round, warnings: Cell::default() },
+            share,
+        )
+    }
+    pub fn warnings(&self) -> &Cell<Warnings> {
+        &self.caller.warnings
     }
     /// See [`Documents::round`].
     #[inline]

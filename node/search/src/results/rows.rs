@@ -9,6 +9,7 @@ use crate::matching::hit::Hit;
 use crate::matching::matches::Matches;
 use crate::matching::property::Source;
 use crate::matching::query_work::QueryWork;
+use crate::reply_style::Warnings;
 use crate::results::aggregate::Aggregate;
 use crate::results::format::Format;
 use crate::results::groups::Groups;
@@ -37,6 +38,10 @@ impl Rows {
         Rows::reply_as(Format::String, rows, total, out);
     }
     pub fn reply_as(format: Format, rows: &[Row], total: usize, out: &mut Reply) {
+        Rows::reply_with(format, rows, total, Warnings::default(), out);
+    }
+    #[doc(hidden)]
+    pub fn reply_with(format: Format, rows: &[Row], total: usize, warnings: Warnings, out: &mut Reply) {
         if format.is_refused(out) {
             return;
         }
@@ -50,9 +55,7 @@ impl Rows {
                 out.bulk(b"values");
                 out.array(0);
             }
-            out.bulk(b"warning");
-            out.array(0);
-            return;
+            return warnings.reply(out);
         }
         out.array(1 + rows.len());
         out.int(total as i64);
@@ -127,6 +130,7 @@ pub(crate) struct Prepared {
     pub steps: Vec<Ready>,
     /// Some step asks for [`Item::words`], here or at the node that joins the parts.
     needs_words: bool,
+    counts_all: bool,
 }
 
 impl Prepared {
@@ -223,7 +227,8 @@ impl Aggregate {
         for step in &self.steps {
             steps.extend(scope.step(matches, step)?);
         }
-        Ok(Prepared { scope, needs_words: steps.iter().any(Ready::needs_words), steps })
+        let needs_words = steps.iter().any(Ready::needs_words);
+        Ok(Prepared { scope, needs_words, steps, counts_all: self.options.counts_all })
     }
 }
 
@@ -238,6 +243,8 @@ pub(crate) struct Run<'a, 'w> {
     work: &'a QueryWork<'w>,
     /// What each row of the reply takes for the names of its values.
     name_bytes: usize,
+    /// WITHCOUNT: `total` is the number of rows that come to the last SORTBY or LIMIT, or else to the end.
+    counts_all: bool,
     pub total: usize,
 }
 
@@ -253,6 +260,7 @@ impl<'a, 'w> Run<'a, 'w> {
             steps: &prepared.steps,
             work,
             name_bytes: prepared.names().iter().map(Vec::len).sum(),
+            counts_all: prepared.counts_all,
             total: 0,
         }
     }
@@ -281,8 +289,10 @@ impl<'a, 'w> Run<'a, 'w> {
         };
         let (mut out, mut bytes, mut until_first, mut arrived) = (Vec::new(), 0, 0, 0);
         let is_full = |(step, passed): (&Ready, &usize)| matches!(step, Ready::Limit(offset, count @ 1..) if passed.saturating_sub(*offset) >= *count);
+        let is_behind_sort = matches!(self.steps[..from], [.., Ready::Sort { .. }]);
+        let is_counted = self.counts_all && barrier == self.steps.len() && !is_behind_sort;
         // A row behind a LIMIT is not even made, so it cannot fail.
-        'items: while !through.iter().zip(&passed).any(is_full)
+        'items: while (is_counted || !through.iter().zip(&passed).any(is_full))
             && let Some(item) = items.next()
         {
             let mut item = item?;
@@ -313,6 +323,9 @@ impl<'a, 'w> Run<'a, 'w> {
             keep_first(&mut out, by, most, self.work)?;
             self.work.count(Stage::Step(barrier), out.len());
             self.total = arrived;
+        } else if is_counted {
+            let limit = through.iter().position(|step| matches!(step, Ready::Limit(..)));
+            self.total = limit.map_or(arrived, |place| passed[place]);
         } else if from == 0 {
             self.total = until_first;
         }
@@ -376,7 +389,7 @@ fn passes(
         Ready::Filter { expression, names } => Ok(evaluate(expression, names, item)?.is_true()),
         Ready::Limit(offset, count) => {
             *passed += 1;
-            Ok(*passed > *offset && *count > 0)
+            Ok(*passed > *offset && *passed - *offset <= *count)
         }
         Ready::Group { .. } | Ready::Sort { .. } => unreachable!("rows wait there"),
     }

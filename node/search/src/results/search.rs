@@ -10,6 +10,7 @@ use crate::matching::options::Options;
 use crate::matching::property::Source;
 use crate::matching::query_work::QueryWork;
 use crate::matching::ranking::{Order, Ranked, Ranking};
+use crate::reply_style::Warnings;
 use crate::results::format::Format;
 use crate::results::highlight::{Highlight, Marks, Summary, Words};
 use crate::schema::Schema;
@@ -47,6 +48,8 @@ pub struct Found {
     /// Of vectors: how many of the nearest were asked for.
     pub(crate) nearest: Option<usize>,
     pub(crate) results: Vec<FoundDocument>,
+    #[doc(hidden)]
+    pub warnings: Warnings,
 }
 
 #[derive(Default)]
@@ -206,7 +209,12 @@ impl Search {
         let results =
             if count > 0 { Reader::new(self, matches, words).results(best, work)? } else { Vec::new() };
         // The others went, or were changed, since they were found.
-        Ok(Found { total: total - (asked - results.len()), nearest: matches.nearest(), results })
+        Ok(Found {
+            total: total - (asked - results.len()),
+            nearest: matches.nearest(),
+            results,
+            warnings: matches.warnings,
+        })
     }
 
     fn order(&self, matches: &Matches) -> Result<Order> {
@@ -296,8 +304,7 @@ impl Search {
             out.bulk(b"values");
             out.array(0);
         }
-        out.bulk(b"warning");
-        out.array(0);
+        found.warnings.reply(out);
     }
 
     fn has_fields(&self) -> bool {

@@ -11,18 +11,21 @@ pub use config::CONFIG;
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::search::ask;
-use crate::search::rounds::Query;
+use crate::search::rounds::{Parts, Query};
 use crate::worker::host::{Functions, HostCx};
 use ::search::aggregate::Aggregate;
 use ::search::hybrid::{Candidate, Hybrid};
-use ::search::info::{self, Sums};
+use ::search::info::{self, Scope, Sums};
 use ::search::parts::join_lists;
+use ::search::reply_style::Warnings;
 use ::search::rows::Rows;
 use ::search::search::{Found, Search};
 use ::search::spelling::Checked;
 use ::search::work::TIMED_OUT;
 use ::search::{Index, Result as SearchResult};
-use engine::commands::search::{UNKNOWN, UNKNOWN_INDEX, check_current, error, no_such_index};
+use engine::commands::search::{
+    UNKNOWN, UNKNOWN_INDEX, check_current, error, index_not_found, no_such_index,
+};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
 use std::sync::Arc;
@@ -34,7 +37,7 @@ type Outcome = Result<HostOutcome, Error>;
 fn find<E: Env>(cx: &HostCx<E>, missing: impl FnOnce() -> Error) -> Result<Arc<Index>, Error> {
     check_current(&cx.shared().engine.search)?;
     let now_ms = cx.shared().env.now().wall.0;
-    cx.shared().engine.search.find(cx.args[1], now_ms).ok_or_else(missing)
+    cx.shared().engine.search.find(cx.args[1], now_ms).ok_or_else(|| index_not_found(cx.args[1], missing()))
 }
 
 /// Has all primaries carry out the client's command, and answers with what `join` makes of their parts.
@@ -43,14 +46,15 @@ fn scatter<E: Env>(
     join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     let (shared, question) = (cx.shared().clone(), ask::Question::of(cx));
-    answer(cx, async move { ask::ask_all(&shared, &question).await }, 0, join)
+    let asked = async move { Ok((ask::ask_all(&shared, &question).await?, Warnings::default())) };
+    answer(cx, asked, 0, |parts, _, out| join(parts, out))
 }
 
 /// The same for a query. `timeout_ms`: for their answers; 0: none.
 fn scatter_query<E: Env>(
     cx: &HostCx<E>,
     timeout_ms: u64,
-    join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
+    join: impl FnOnce(&[&[u8]], Warnings, &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     answer(
         cx,
@@ -62,9 +66,9 @@ fn scatter_query<E: Env>(
 
 fn answer<E: Env>(
     cx: &HostCx<E>,
-    asked: impl Future<Output = Result<Vec<Vec<u8>>, String>> + 'static,
+    asked: impl Future<Output = Result<Parts, String>> + 'static,
     timeout_ms: u64,
-    join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
+    join: impl FnOnce(&[&[u8]], Warnings, &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     let reply = cx.pending_reply();
     spawn_local(async move {
@@ -75,9 +79,9 @@ fn answer<E: Env>(
                 .unwrap_or_else(|_| Err(TIMED_OUT.to_string())),
         };
         reply.answer(|out| {
-            let joined = parts.and_then(|parts| {
+            let joined = parts.and_then(|(parts, warnings)| {
                 let parts: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
-                join(&parts, out).map_err(|error| error.into_text().into_owned())
+                join(&parts, warnings, out).map_err(|error| error.into_text().into_owned())
             });
             if let Err(text) = joined {
                 out.error(&text);
@@ -90,9 +94,11 @@ fn answer<E: Env>(
 fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let search = Search::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
     find(cx, || no_such_index(cx.args[1]))?;
-    scatter_query(cx, search.timeout_ms(), move |parts, out| {
-        let found = parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?;
-        search.reply(&search.join(found), out);
+    let style = cx.shared().engine.search.reply_style();
+    scatter_query(cx, search.timeout_ms(), move |parts, warnings, out| {
+        let mut found = search.join(parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?);
+        found.warnings = warnings;
+        style.write(out, |out| search.reply(&found, out));
         Ok(())
     })
 }
@@ -100,7 +106,7 @@ fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let aggregate = Aggregate::parse(&cx.args[2..], cx.shared().engine.search.defaults()).map_err(error)?;
     let (index, shared) = (find(cx, || no_such_index(cx.args[1]))?, cx.shared().clone());
-    scatter_query(cx, aggregate.timeout_ms(), move |parts, out| {
+    scatter_query(cx, aggregate.timeout_ms(), move |parts, warnings, out| {
         let now_ms = shared.env.now().wall.0;
         let rows = aggregate.join(&aggregate.outline(&index)?, parts)?;
         match aggregate.cursor {
@@ -112,7 +118,11 @@ fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 now_ms,
                 out,
             )?,
-            None => Rows::reply_as(aggregate.format, &rows.rows, rows.total, out),
+            None => {
+                shared.engine.search.reply_style().write(out, |out| {
+                    Rows::reply_with(aggregate.format, &rows.rows, rows.total, warnings, out)
+                })
+            }
         }
         Ok(())
     })
@@ -122,7 +132,7 @@ fn hybrid<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let catalogue = cx.shared().engine.search.clone();
     let hybrid = Hybrid::parse(&cx.args[2..], catalogue.defaults()).map_err(error)?;
     let (index, begun) = (find(cx, || no_such_index(cx.args[1]))?, catalogue.now());
-    scatter_query(cx, hybrid.timeout_ms(), move |parts, out| {
+    scatter_query(cx, hybrid.timeout_ms(), move |parts, _, out| {
         let rows = hybrid.fuse(&index, Candidate::join(parts)?, None)?;
         Hybrid::reply(&rows, catalogue.now().since(begun), out);
         Ok(())
@@ -149,9 +159,10 @@ fn check_spelling<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 
 fn describe<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let index = find(cx, || UNKNOWN)?;
-    let shared = cx.shared().clone();
+    let (shared, scope) = (cx.shared().clone(), Scope::parse(&cx.args[2..]).map_err(error)?);
     scatter(cx, move |parts, out| {
-        info::reply(&shared.engine.search, &index, &Sums::join(parts)?, out);
+        let sums = if scope == Scope::Local { Sums::of(&index) } else { Sums::join(parts)? };
+        info::reply_about(scope, &shared.engine.search, &index, &sums, out);
         Ok(())
     })
 }

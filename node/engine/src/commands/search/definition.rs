@@ -9,7 +9,7 @@ use crate::execute::command_context::Cx;
 use crate::keys::indexing::DB;
 use crate::spec::{Arg, Command, Handler, flag};
 use crate::text::glob;
-use search::info::Sums;
+use search::info::{Scope, Sums};
 
 const OPTIONS: Arg = Arg::string("option").optional().multiple();
 
@@ -109,17 +109,17 @@ pub(super) fn drop_named(cx: &mut Cx, deletes_documents: bool) -> Result<(), Err
 pub const INFO: Command = Command {
     name: "ft.info",
     summary: "Returns what an index is about, and how large it is.",
-    arity: 2,
-    args: &[INDEX],
+    arity: -2,
+    args: &[INDEX, OPTIONS],
     run: Handler::Keys(|cx| {
-        let part = Part::begin(cx)?;
+        let (part, scope) = (Part::begin(cx)?, Scope::parse(&cx.args[2..]).map_err(error)?);
         let name = cx.args[1];
         let index = find(cx, name, || UNKNOWN)?;
         let sums = Sums::of(&index);
         if let Some(part) = part {
             return part.answer(cx, |out| sums.write(out));
         }
-        search::info::reply(&cx.keys.engine.search, &index, &sums, cx.out);
+        search::info::reply_about(scope, &cx.keys.engine.search, &index, &sums, cx.out);
         Ok(())
     }),
     ..SCATTERED
@@ -132,7 +132,7 @@ pub const LIST: Command = Command {
         super::check_current(&cx.keys.engine.search)?;
         let all = cx.keys.engine.search.all();
         let all: Vec<_> = all.iter().filter(|index| may_ask(cx, index)).collect();
-        cx.out.set(all.len());
+        cx.keys.engine.search.reply_style().write(cx.out, |out| out.set(all.len()));
         all.iter().for_each(|index| cx.out.bulk(&index.name));
         Ok(())
     }),

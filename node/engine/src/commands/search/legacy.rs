@@ -204,7 +204,13 @@ fn reply_documents(cx: &mut Cx) -> Result<(), Error> {
 
 /// The rights to the key are enough: these commands show nothing else of the index.
 fn schema(cx: &Cx, missing: Error) -> Result<Arc<Schema>, Error> {
-    Ok(cx.keys.engine.search.find(cx.args[1], cx.keys.now_ms).ok_or(missing)?.schema())
+    Ok(cx
+        .keys
+        .engine
+        .search
+        .find(cx.args[1], cx.keys.now_ms)
+        .ok_or_else(|| super::index_not_found(cx.args[1], missing))?
+        .schema())
 }
 
 pub static COMMANDS: &[Command] = &[ADD, DEL, GET, MGET];

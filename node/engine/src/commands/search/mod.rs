@@ -90,6 +90,8 @@ fn find(cx: &mut Cx, name: &[u8], missing: impl Fn() -> Error) -> Result<Arc<Ind
     if !cx.keys.is_replayed {
         check_current(&cx.keys.engine.search)?;
     }
+    // A node that asks the others knows the short texts, whatever its release.
+    let missing = || if cx.keys.is_hop { missing() } else { index_not_found(name, missing()) };
     let index = cx.keys.engine.search.find(name, cx.keys.now_ms).ok_or_else(missing)?;
     if !may_ask(cx, &index) {
         return Err(Error::text("NOPERM User does not have the required permissions to query the index"));
@@ -103,6 +105,11 @@ pub fn check_current(catalogue: &Catalogue) -> Result<(), Error> {
 }
 pub const BEHIND: Error = Error::text("TRYAGAIN This node has not fetched the indexes of the cluster yet");
 
+/// See [`search::Error::index_not_found`].
+#[doc(hidden)]
+pub fn index_not_found(name: &[u8], earlier: Error) -> Error {
+    error(search::Error::index_not_found(name, earlier))
+}
 pub fn no_such_index(name: &[u8]) -> Error {
     Error::Text(format!("{}: no such index", String::from_utf8_lossy(name)).into())
 }

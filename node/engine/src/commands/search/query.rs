@@ -14,6 +14,7 @@ use search::hybrid::{Candidate, Hybrid};
 use search::options::Matches;
 use search::parts::Slots;
 use search::profile::Profile;
+use search::reply_style::ReplyStyle;
 use search::rows::Rows;
 use search::schema::Kind;
 use search::search::Search;
@@ -43,7 +44,7 @@ fn run_search(cx: &mut Cx) -> Result<(), Error> {
     let found = KeyDocuments::new(cx.keys, index.clone()).run(search.timeout_ms(), |documents| {
         search.run(search.begin_with(&index, now_ms, documents)?, documents)
     })?;
-    search.reply(&found, cx.out);
+    cx.keys.engine.search.reply_style().write(cx.out, |out| search.reply(&found, out));
     Ok(())
 }
 
@@ -83,7 +84,10 @@ fn profile(cx: &mut Cx) -> Result<(), Error> {
         () if cx.is_word(2, "AGGREGATE") => profile_aggregate(cx, &index, args, &mut answer)?,
         () => return Err(Error::text("No `SEARCH` or `AGGREGATE` provided")),
     };
-    profile.reply(is_limited, &answer, cx.out);
+    match cx.keys.engine.search.reply_style() {
+        ReplyStyle::RedisStack => profile.reply(is_limited, &answer, cx.out),
+        ReplyStyle::Redis | ReplyStyle::Valkey => profile.reply_as_redis_8(is_limited, &answer, cx.out),
+    }
     Ok(())
 }
 
@@ -110,7 +114,7 @@ fn profile_aggregate(
         .run(aggregate.timeout_ms(), |documents| {
             Profile::of_aggregate(&aggregate, index, now_ms, documents, &|| catalogue.now())
         })?;
-    Rows::reply_as(aggregate.format, &rows.rows, rows.total, answer);
+    Rows::reply_with(aggregate.format, &rows.rows, rows.total, profile.warnings(), answer);
     Ok(profile)
 }
 
@@ -137,14 +141,19 @@ fn aggregate(cx: &mut Cx) -> Result<(), Error> {
             aggregate.write_part(within(begin(documents)?, slots), documents, out)
         });
     }
-    let rows = KeyDocuments::new(cx.keys, index.clone())
-        .run(aggregate.timeout_ms(), |documents| aggregate.run(begin(documents)?, documents))?;
+    let (warnings, rows) =
+        KeyDocuments::new(cx.keys, index.clone()).run(aggregate.timeout_ms(), |documents| {
+            let matches = begin(documents)?;
+            Ok((matches.warnings, aggregate.run(matches, documents)?))
+        })?;
     if let Some(cursor) = aggregate.cursor {
         return catalogue
             .open_cursor_within(cx.keys.settings.maxmemory, &index, rows, cursor, now_ms, cx.out)
             .map_err(error);
     }
-    Rows::reply_as(aggregate.format, &rows.rows, rows.total, cx.out);
+    catalogue
+        .reply_style()
+        .write(cx.out, |out| Rows::reply_with(aggregate.format, &rows.rows, rows.total, warnings, out));
     Ok(())
 }
 

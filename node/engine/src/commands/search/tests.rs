@@ -4,6 +4,7 @@ use crate::Outcome;
 use crate::testing::Runner;
 use proto::Mono;
 use search::Catalogue;
+use search::reply_style::ReplyStyle;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -133,7 +134,10 @@ fn definitions_make_the_same_indexes_again() {
     assert!(commands.contains(&SCHEMA.to_string()) && commands.len() == 8, "{commands:?}");
     let info = r.run("FT.INFO a");
     r.engine.search.clear();
-    assert_eq!(r.run("FT.SEARCH i hello"), "-i: no such index\r\n");
+    assert_eq!(
+        r.run("FT.SEARCH i hello"),
+        "-SEARCH_INDEX_NOT_FOUND Index not found: i; i: no such index\r\n"
+    );
     texts.iter().for_each(|text| r.engine.search.load(text, 1, 0).unwrap());
     assert_eq!(r.engine.search.definitions(), texts);
     assert_eq!(found(&mut r, "hey"), ["d:1", "d:2"]);
@@ -146,8 +150,8 @@ fn an_index_and_its_documents_are_dropped() {
     let mut r = runner();
     assert_eq!(r.run("FT.DROPINDEX i DD"), "+OK\r\n");
     assert_eq!(r.run("KEYS *"), "*1\r\n$5\r\nother\r\n");
-    assert_eq!(r.run("FT.INFO i"), "-Unknown index name\r\n");
-    assert_eq!(r.run("FT.DROPINDEX i"), "-Unknown Index name\r\n");
+    assert_eq!(r.run("FT.INFO i"), "-SEARCH_INDEX_NOT_FOUND Index not found: i; Unknown index name\r\n");
+    assert_eq!(r.run("FT.DROPINDEX i"), "-SEARCH_INDEX_NOT_FOUND Index not found: i; Unknown Index name\r\n");
 }
 
 #[test]
@@ -194,6 +198,7 @@ fn many_changes_renew_an_index() {
 
 /// The iterators and the result processors of a profile, in which no time passes.
 fn profile(runner: &mut Runner, query: &str) -> String {
+    runner.engine.search.set_reply_style(ReplyStyle::RedisStack);
     let reply = flat(&runner.run(&format!("FT.PROFILE i {query}")));
     let (_, parts) = reply.split_once("+Iterators profile ").expect(&reply);
     let noise = ["+Type ", "+Time 0 +Counter ", "+Result processors profile", "+"];
@@ -225,6 +230,67 @@ fn a_profile_counts_what_each_part_passes_on() {
         assert_eq!(profile(&mut r, query), parts, "{query}");
     }
     assert_eq!(r.run("FT.PROFILE i AGGREGATE QUERY * WITHCURSOR"), "-FT.PROFILE does not support cursor\r\n");
+}
+
+#[test]
+fn a_profile_has_the_shape_of_redis_8() {
+    let reply = flat(&runner().run("FT.PROFILE i AGGREGATE QUERY 'world|there' VERBATIM"));
+    let word = |word| {
+        format!(
+            "+Type +TEXT +Term +{word} +Time 0 +Number of reading operations :1 +Estimated number of matches :1"
+        )
+    };
+    let expected = format!(
+        ":1 +Shards +Total profile time 0 +Parsing time 0 +Pipeline creation time 0 +Warning +None +Iterators profile \
+         +Type +UNION +Query type +UNION +Time 0 +Number of reading operations :2 +Child iterators {} {} \
+         +Result processors profile +Type +Index +Time 0 +Results processed :2 +Coordinator",
+        word("world"),
+        word("there")
+    );
+    assert_eq!(reply, expected);
+}
+
+#[test]
+fn a_pattern_with_too_many_words_gets_a_warning() {
+    let mut r = runner();
+    r.all(&["HSET d:3 t 'help helm'", "FT.CONFIG SET MAXEXPANSIONS 3"]);
+    r.session.is_resp3 = true;
+    for command in ["FT.SEARCH", "FT.AGGREGATE"] {
+        assert!(r.run(&format!("{command} i hel*")).ends_with("warning\r\n*0\r\n"));
+        r.run("HSET d:5 t 'wax way wag war'");
+        assert!(r.run(&format!("{command} i wa*")).ends_with("+Max prefix expansions limit was reached\r\n"));
+    }
+}
+
+#[test]
+fn valkeys_clients_get_arrays_and_may_send_its_options() {
+    let mut r = runner();
+    r.engine.search.set_reply_style(ReplyStyle::Valkey);
+    for line in [
+        "FT.SEARCH i hello ALLSHARDS CONSISTENT",
+        "FT.AGGREGATE i * LOAD 1 @n",
+        "FT.INFO i LOCAL",
+        "FT._LIST",
+    ] {
+        let replies = [false, true].map(|is_resp3| {
+            r.session.is_resp3 = is_resp3;
+            r.run(line)
+        });
+        assert!(replies[0].starts_with('*') && replies[0] == replies[1], "{line}: {replies:?}");
+    }
+    r.run("FT.CREATE all PREFIX 1 d: NOSTOPWORDS WITHOFFSETS MINSTEMSIZE 4 INDEXALL ENABLE SCHEMA t TEXT NOSUFFIXTRIE");
+    assert_eq!(flat(&r.run("FT.SEARCH all there NOCONTENT")), ":1 d:2");
+    assert!(flat(&r.run("FT.INFO all PRIMARY")).starts_with("mode primary index_name all num_docs 2"));
+    assert!(r.run("FT.CREATE other MINSTEMSIZE 6 SCHEMA t TEXT").contains("search-min-stem-len"));
+}
+
+#[test]
+fn an_expander_chooses_the_forms_of_a_word() {
+    let mut r = runner();
+    r.all(&["HSET d:3 t worlds", "HSET d:4 t earth", "FT.SYNUPDATE i group world earth"]);
+    let counts = ["DEFAULT", "SBSTEM", "none"]
+        .map(|name| flat(&r.run(&format!("FT.SEARCH i world EXPANDER {name} LIMIT 0 0"))));
+    assert_eq!(counts, [":3", ":2", ":1"]);
 }
 
 #[test]

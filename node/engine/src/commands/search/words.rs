@@ -93,8 +93,7 @@ pub const DICTDUMP: Command = Command {
     args: &[DICTIONARY],
     run: Handler::Keys(|cx| {
         check(cx)?;
-        let words = cx.keys.engine.search.dictionary(cx.args[1]);
-        let words = words.ok_or(Error::text("could not open dict key"))?;
+        let words = cx.keys.engine.search.dictionary(cx.args[1]).unwrap_or_default();
         cx.out.set(words.len());
         words.iter().for_each(|word| cx.out.bulk(word));
         Ok(())

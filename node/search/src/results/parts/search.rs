@@ -42,7 +42,7 @@ impl Found {
                 hash: Pairs::default(),
             })
         })?;
-        Ok(Found { total, nearest, results })
+        Ok(Found { total, nearest, results, warnings: Default::default() })
     }
 }
 
@@ -62,7 +62,12 @@ impl Search {
         }
         let (offset, count) = self.limit;
         let results = results.into_iter().skip(offset).take(count).collect();
-        Found { total: nearest.map_or(total, |most| total.min(most)), nearest, results }
+        Found {
+            total: nearest.map_or(total, |most| total.min(most)),
+            nearest,
+            results,
+            warnings: Default::default(),
+        }
     }
 
     /// The order within one node, but that equal results stand by their keys.

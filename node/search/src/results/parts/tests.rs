@@ -191,3 +191,24 @@ fn several_nodes_aggregate_as_one() {
         assert_eq!(alone, joined, "{command}");
     }
 }
+
+#[test]
+fn withcount_counts_the_rows_behind_the_page_too() {
+    let all = aggregated("*|LOAD|1|@n").0.len() - 1;
+    let odd = aggregated("*|LOAD|1|@n|FILTER|@n % 2 == 1").0.len() - 1;
+    let groups = aggregated("*|GROUPBY|1|@g").0.len() - 1;
+    for (steps, total, rows) in [
+        ("LOAD|1|@n", all, all),
+        ("LOAD|1|@n|LIMIT|2|3", all, 3),
+        ("LIMIT|0|0", all, 0),
+        ("LOAD|1|@n|FILTER|@n % 2 == 1|LIMIT|1|2", odd, 2),
+        ("SORTBY|2|@n|ASC|LIMIT|1|4", all, 4),
+        ("GROUPBY|1|@g|LIMIT|0|2", groups, 2),
+        ("GROUPBY|1|@g|FILTER|@g == 'g1'", 1, 1),
+    ] {
+        let (alone, joined) = aggregated(&format!("*|WITHCOUNT|{steps}"));
+        for reply in [alone, joined] {
+            assert_eq!((reply[0].parse(), reply.len() - 1), (Ok(total), rows), "{steps}");
+        }
+    }
+}

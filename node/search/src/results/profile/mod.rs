@@ -1,4 +1,4 @@
-//! FT.PROFILE: where a query has spent its time, in the shape of RediSearch 2.10. Its iterators are the matchers ([`Part`]), and its
+//! FT.PROFILE: where a query has spent its time, in the shape of Redis 8.8 or of RediSearch 2.10. Its iterators are the matchers ([`Part`]), and its
 //! result processors are the stages of the query.
 
 mod part;
@@ -10,12 +10,13 @@ use crate::index::Index;
 use crate::matching::documents::Documents;
 use crate::matching::matches::Matches;
 use crate::matching::query_work::QueryWork;
+use crate::reply_style::Warnings;
 use crate::results::aggregate::Aggregate;
 use crate::results::rows::{Ready, Rows};
 use crate::results::search::{Found, Search};
 use crate::watch::{Stage, Tally, Watch};
 use proto::Mono;
-use proto::resp::Reply;
+use proto::resp::{Fields, Reply};
 use std::time::Duration;
 
 pub struct Profile {
@@ -24,6 +25,7 @@ pub struct Profile {
     planning: Duration,
     iterators: Part,
     processors: Vec<(String, Tally)>,
+    warnings: Warnings,
 }
 
 impl Profile {
@@ -69,17 +71,69 @@ impl Profile {
             planning: of(Stage::Planning).time,
             iterators: Part::with_tally(matches, of(Stage::Index)),
             processors: tallies.iter().filter_map(named).collect(),
+            warnings: matches.warnings,
         }
+    }
+
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Warnings {
+        self.warnings
+    }
+
+    /// As [`Profile::reply`], in the shape that has room for several shards.
+    #[doc(hidden)]
+    pub fn reply_as_redis_8(&self, is_limited: bool, answer: &Reply, out: &mut Reply) {
+        if out.is_resp3() {
+            out.map(2);
+            out.simple("Results");
+            out.raw(answer.as_bytes());
+            out.simple("Profile");
+        } else {
+            out.array(2);
+            out.raw(answer.as_bytes());
+        }
+        out.fields(|f| {
+            let shards = f.simple_field("Shards");
+            shards.array(1);
+            shards.fields(|f| self.shard(is_limited, f));
+            f.simple_field("Coordinator").map(0);
+        });
+    }
+
+    fn shard(&self, is_limited: bool, f: &mut Fields) {
+        for (name, time) in self.times() {
+            reply_time(time, f.simple_field(name));
+        }
+        let warnings = if self.warnings.texts().is_empty() { &["None"] } else { self.warnings.texts() };
+        let out = f.simple_field("Warning");
+        out.array(warnings.len());
+        for warning in warnings {
+            out.simple(warning);
+        }
+        self.iterators.write_as_redis_8(is_limited, f.simple_field("Iterators profile"));
+        let out = f.simple_field("Result processors profile");
+        out.array(self.processors.len());
+        for (name, tally) in &self.processors {
+            out.fields(|f| {
+                f.simple_field("Type").simple(name);
+                reply_time(tally.time, f.simple_field("Time"));
+                f.simple_field("Results processed").int(tally.count as i64);
+            });
+        }
+    }
+
+    fn times(&self) -> [(&'static str, Duration); 3] {
+        [
+            ("Total profile time", self.total),
+            ("Parsing time", self.parsing),
+            ("Pipeline creation time", self.planning),
+        ]
     }
 
     /// Adds it to a reply that stands in `answer`. `is_limited`: the words of patterns are only counted.
     pub fn reply(&self, is_limited: bool, answer: &Reply, out: &mut Reply) {
         begin_reply(answer, 6, out);
-        for (name, time) in [
-            ("Total profile time", self.total),
-            ("Parsing time", self.parsing),
-            ("Pipeline creation time", self.planning),
-        ] {
+        for (name, time) in self.times() {
             begin_line(name, 1, out);
             reply_time(time, out);
         }

@@ -1,6 +1,6 @@
 //! The matchers of a query as RediSearch shows its iterators.
 
-use super::{begin_list, begin_reply, reply_tally};
+use super::{begin_list, begin_reply, reply_tally, reply_time};
 use crate::error::shown;
 use crate::matching::matcher::{Matcher, MatcherKind};
 use crate::matching::matches::Matches;
@@ -79,10 +79,54 @@ impl Part {
         self.write(is_limited, out);
     }
 
+    pub(super) fn write_as_redis_8(&self, is_limited: bool, out: &mut Reply) {
+        out.fields(|f| {
+            f.simple_field("Type").simple(self.kind);
+            if let Some(origin) = &self.origin {
+                f.simple_field("Query type").simple(origin);
+            }
+            if let Some((term, _)) = &self.term {
+                f.simple_field("Term").simple(term);
+            }
+            reply_time(self.tally.time, f.simple_field("Time"));
+            f.simple_field("Number of reading operations").int(self.tally.count as i64);
+            if let Some((_, size)) = self.term {
+                f.simple_field("Estimated number of matches").int(size as i64);
+            }
+            if self.parts.is_empty() {
+                return;
+            }
+            let out = f.simple_field(self.name_of_parts());
+            if self.is_counted(is_limited) {
+                return self.write_count(out);
+            }
+            if self.has_list() {
+                out.array(self.parts.len());
+            }
+            for part in &self.parts {
+                part.write_as_redis_8(is_limited, out);
+            }
+        });
+    }
+
+    fn has_list(&self) -> bool {
+        matches!(self.kind, UNION | "INTERSECT")
+    }
+    fn name_of_parts(&self) -> &'static str {
+        if self.has_list() { "Child iterators" } else { "Child iterator" }
+    }
+    /// LIMITED shows only the number of a pattern's words.
+    fn is_counted(&self, is_limited: bool) -> bool {
+        is_limited && self.origin.as_ref().is_some_and(|origin| origin != UNION)
+    }
+    fn write_count(&self, out: &mut Reply) {
+        out.simple(&format!("The number of iterators in the union is {}", self.parts.len()));
+    }
+
     fn write(&self, is_limited: bool, out: &mut Reply) {
         let has_parts = !self.parts.is_empty();
         let pairs = 3 + self.origin.iter().len() + 2 * self.term.iter().len() + usize::from(has_parts);
-        let is_counted = is_limited && self.origin.as_ref().is_some_and(|origin| origin != UNION);
+        let is_counted = self.is_counted(is_limited);
         // RESP2 has the parts one behind the other in the place of one value.
         match has_parts && !is_counted && !out.is_resp3() {
             true => out.array(2 * pairs + self.parts.len() - 1),
@@ -105,12 +149,11 @@ impl Part {
     }
 
     fn write_parts(&self, is_limited: bool, is_counted: bool, out: &mut Reply) {
-        let has_list = matches!(self.kind, UNION | "INTERSECT");
-        out.simple(if has_list { "Child iterators" } else { "Child iterator" });
+        out.simple(self.name_of_parts());
         if is_counted {
-            return out.simple(&format!("The number of iterators in the union is {}", self.parts.len()));
+            return self.write_count(out);
         }
-        if has_list && out.is_resp3() {
+        if self.has_list() && out.is_resp3() {
             out.array(self.parts.len());
         }
         self.parts.iter().for_each(|part| part.write(is_limited, out));
