@@ -6,32 +6,28 @@ No package has them, so JEDIS_CLASSPATH must name them: absolute paths of the co
 import json
 import os
 import re
-import subprocess
 import tempfile
 from collections.abc import Collection
 from pathlib import Path
-from xml.etree import ElementTree
 
-from suite import PORT, RUN_S, Results, Suite
+import junit
+from suite import PORT, Results, Suite
 
 from harness import Client, check
-from harness.suites import HAPROXY, run
+from harness.suites import HAPROXY
 
 VERSION = "8.0 (9bcb5c602)"
-LAUNCHER = "org.junit.platform:junit-platform-console-standalone:1.14.4"
 CLASSES = re.compile(r"redis\.clients\.jedis\.(commands\.(jedis|unified\.client\.\w+)\.\w+|Pipelining|TransactionV2)(Test|IT)")
 # These need further servers, or a module of Jedis's own.
 LEFT_OUT = re.compile("Cluster|Sentinel|Migrate|Failover|ModuleTest")
 PASSWORD = "foobared"
-# The test of MONITOR would wait for ever behind a balancer.
-JUNIT = ["junit.jupiter.execution.timeout.default=8s", "junit.jupiter.execution.timeout.thread.mode.default=SEPARATE_THREAD"]
 # A test waits for a slow subscriber to be disconnected.
 OPTIONS = ("--client-output-buffer-limit", "pubsub 256k 128k 5")
 
 
 def fetch(folder: str) -> str:
     check("JEDIS_CLASSPATH" in os.environ, "JEDIS_CLASSPATH is not set")
-    run("mvn", "--quiet", "dependency:copy", f"-Dartifact={LAUNCHER}", f"-DoutputDirectory={folder}", cwd=folder)
+    junit.fetch(folder)
     return folder
 
 
@@ -54,21 +50,10 @@ def run_tests(launcher: str, names: Collection[str] | None) -> Results:
     classes = [name for name in test_classes() if not wanted or name.rpartition(".")[2] in wanted]
     with tempfile.TemporaryDirectory() as scratch:
         endpoint = {"password": PASSWORD, "tls": False, "endpoints": [f"redis://localhost:{PORT}"]}
-        Path(scratch, "endpoints.json").write_text(json.dumps({"standalone0": endpoint, "modules-docker": endpoint}))
-        path = os.pathsep.join([f"{launcher}/*", os.environ["JEDIS_CLASSPATH"]])
-        command = ["java", "-XX:TieredStopAtLevel=1", "-cp", path, "org.junit.platform.console.ConsoleLauncher", "execute"]
-        command += ["--reports-dir=.", *(f"--config={one}" for one in JUNIT), *(f"--select-class={one}" for one in classes)]
-        environment = os.environ | {"REDIS_ENDPOINTS_CONFIG_PATH": "endpoints.json"}
-        done = subprocess.run(command, cwd=scratch, env=environment, capture_output=True, timeout=RUN_S, check=False)
-        report = Path(scratch, "TEST-junit-jupiter.xml")
-        check(report.exists(), f"Jedis's tests wrote no report: {done.stderr[-2000:]!r}")
-        cases = ElementTree.parse(report).findall("testcase")
-    results: Results = {}
-    for case in cases:
-        if case.find("skipped") is None:
-            name = f"{case.attrib['classname'].rpartition('.')[2]}#{case.attrib['name'].partition('(')[0]}"
-            results[name] = results.get(name) or case.findtext("failure") or case.findtext("error")
-    return results
+        endpoints = Path(scratch, "endpoints.json")
+        endpoints.write_text(json.dumps({"standalone0": endpoint, "modules-docker": endpoint}))
+        path = [f"{launcher}/*", os.environ["JEDIS_CLASSPATH"]]
+        return junit.run_tests(path, classes, [], {"REDIS_ENDPOINTS_CONFIG_PATH": str(endpoints)})
 
 
 WAYS = ("server", "former-primary", "balancer")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The tests of go-redis, Jedis, Predis and redis-rb, as their authors wrote them. Each reaches Shoal in some of these ways:
+"""The tests of go-redis, Jedis, Predis, redis-rb and Redisson's search, as their authors wrote them. Each reaches Shoal in some of these ways:
 
     server           one server
     router           the router of three shards
@@ -30,12 +30,19 @@ import go_redis
 import jedis
 import predis
 import redis_rb
+import redisson
 from suite import Results, Suite
 
 from harness import SERVER, Failure, Server, check, peers, raise_loopback, skip
 from harness.suites import Router, balanced_routers, former_primary, own_network
 
-SUITES = {"go-redis": go_redis.SUITE, "jedis": jedis.SUITE, "predis": predis.SUITE, "redis-rb": redis_rb.SUITE}
+SUITES = {
+    "go-redis": go_redis.SUITE,
+    "jedis": jedis.SUITE,
+    "predis": predis.SUITE,
+    "redis-rb": redis_rb.SUITE,
+    "redisson": redisson.SUITE,
+}
 WAYS = ["server", "router", "former-primary", "balancer"]
 KNOWN = Path(__file__).resolve().with_name("known")
 BY_CHANCE = "? "
