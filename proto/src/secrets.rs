@@ -5,11 +5,12 @@
 pub type Rule = fn(&[&[u8]], usize) -> bool;
 
 /// By a command's name and, if it has one, that of the subcommand.
-pub const RULES: [(&str, Rule); 15] = [
+pub const RULES: [(&str, Rule); 16] = [
     ("auth", auth),
     ("hello", hello),
     ("migrate", migrate),
     ("config|set", config_set),
+    ("cluster|config", cluster_config),
     ("acl|setuser", of_user),
     ("acl|getuser", of_user),
     ("acl|deluser", of_user),
@@ -63,6 +64,11 @@ pub fn config_set(args: &[&[u8]], index: usize) -> bool {
     const PARTS: [&str; 6] = ["pass", "auth", "secret", "masteruser", "primaryuser", "hash-seed"];
     let name = || String::from_utf8_lossy(args[index - 1]).to_ascii_lowercase();
     index > 2 && PARTS.iter().any(|part| name().contains(part))
+}
+
+/// CLUSTER CONFIG SET.
+pub fn cluster_config(args: &[&[u8]], index: usize) -> bool {
+    args.get(2).is_some_and(|action| is(action, "SET")) && index > 0 && config_set(&args[1..], index - 1)
 }
 
 /// As in Redis, the names of users too.

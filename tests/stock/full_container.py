@@ -2,15 +2,18 @@
 """A full primary stays within a real memory limit while all that `maxmemory` does not count grows at once.
 
 That is a replica that hangs, snapshots, large queries, and clients and subscribers that do not read. A full cache also outlives
-values that become larger. It needs the right to make a control group.
+values that become larger, and large replies, uploads and generated scripts at once. It needs the right to make a control group.
 
-usage: full_container.py
+usage: full_container.py [--runs N] [--seconds N]     With these, only the last of the loads runs.
 """
 
+import argparse
+import itertools
 import os
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -23,6 +26,7 @@ from harness.resp import Word
 
 MIB = 1 << 20
 LIMIT = 512 * MIB
+SMALL_LIMIT = 256 * MIB
 VALUE = "x" * 10_000
 BATCH = 100
 SLOW_READERS = 40
@@ -30,7 +34,7 @@ GROW = "local all = {} for i = 1, 200 do all[i] = string.rep('x', 1000000) .. i 
 
 
 @contextmanager
-def control_group() -> Iterator[Path]:
+def control_group(limit: int) -> Iterator[Path]:
     """A group with the limit and without swap, in either version of cgroups."""
     root = Path("/sys/fs/cgroup")
     is_v2 = (root / "cgroup.controllers").exists()
@@ -38,7 +42,7 @@ def control_group() -> Iterator[Path]:
     group = (root if is_v2 else root / "memory" / own.partition(":memory:/")[2]) / f"shoal-{os.getpid()}"
     group.mkdir()
     try:
-        (group / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(str(LIMIT))
+        (group / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(str(limit))
         with suppress(FileNotFoundError, PermissionError):
             (group / ("memory.swap.max" if is_v2 else "memory.swappiness")).write_text("0")
         yield group
@@ -92,11 +96,11 @@ def load(primary: Server, stack: ExitStack) -> None:
 
 
 @contextmanager
-def limited(policy: str) -> Iterator[Server]:
-    with control_group() as group:
+def limited(policy: str, limit: int = LIMIT, *options: str) -> Iterator[Server]:
+    with control_group(limit) as group:
         enter = ["sh", "-c", f'echo $$ > {group}/cgroup.procs && exec "$@"', "sh"]
-        with Server(*enter, SERVER, "--maxmemory", "75%", "--maxmemory-policy", policy) as server:
-            check(server.info("memory_limit") == str(LIMIT), "the server does not see the limit")
+        with Server(*enter, SERVER, "--maxmemory", "75%", "--maxmemory-policy", policy, *options) as server:
+            check(server.info("memory_limit") == str(limit), "the server does not see the limit")
             yield server
 
 
@@ -132,5 +136,60 @@ def all_loads_at_once() -> None:
         print(f"ok: at most {peak_bytes(primary) // MIB} of {LIMIT // MIB} MiB were resident")
 
 
-all_loads_at_once()
-values_become_larger()
+def send_again_and_again(cache: Server, requests: Iterator[bytes], until: float) -> int:
+    """Each request has a connection of its own, which the server may close. Returns how many were answered without an error."""
+    done = 0
+    while time.monotonic() < until and cache.is_running():
+        with suppress(OSError), socket.create_connection((HOST, cache.port)) as connection:
+            connection.sendall(next(requests) + b"QUIT\r\n")
+            first = last = connection.recv(MIB)
+            while part := connection.recv(MIB):
+                last = last[-5:] + part
+            done += not first.startswith(b"-") and last.endswith(b"+OK\r\n")
+    return done
+
+
+def generated_scripts(client: int) -> Iterator[bytes]:
+    for script in itertools.count():
+        orders = ",".join(f"'order:{client}:{script}:{at}'" for at in range(1000))
+        yield encode(["EVAL_RO", f"return #{{{orders}}}", 0])
+
+
+def clients_take_no_keys(seconds: int) -> None:
+    """The uploads are values for a key that exists, with NX. So nothing is written, and no key has to go."""
+    with limited("volatile-lru", SMALL_LIMIT, "--workers", "8", "--save", "") as cache:
+        for part in range(60):
+            cache.call("RPUSH", "list", *(f"{part}:{at}:{VALUE[:1000]}" for at in range(1000)))
+        write(cache, SMALL_LIMIT)
+        cache.call("DEL", *cache.call("KEYS", "key:*")[:200])
+        keys = cache.call("DBSIZE")
+        loads: dict[str, list[Iterator[bytes]]] = {
+            "replies of 60 MB": [itertools.repeat(encode(["LRANGE", "list", 0, -1]))] * 2,
+            "replies of 4 MB": [itertools.repeat(encode(["LRANGE", "list", 0, 3999]))] * 4,
+            "uploads of 8 MB": [itertools.repeat(encode(["SET", "list", "y" * 8_000_000, "NX"]))] * 20,
+            "uploads in parts": [itertools.repeat(encode(["EXISTS", *[VALUE] * 300]))] * 10,
+            "scripts": [generated_scripts(client) for client in range(8)],
+        }
+        until = time.monotonic() + seconds
+        with ThreadPoolExecutor(sum(map(len, loads.values()))) as pool:
+            counts = {name: [pool.submit(send_again_and_again, cache, one, until) for one in loads[name]] for name in loads}
+        check(cache.is_running(), f"the cache has exited with {cache.process.poll()}")
+        done = {name: sum(count.result() for count in counts[name]) for name in counts}
+        check(cache.call("DBSIZE") == keys, f"{keys - cache.call('DBSIZE')} keys were evicted")
+        check(all(count for name, count in done.items() if name != "replies of 60 MB"), f"a load had no turn: {done}")
+        print(f"ok: at most {peak_bytes(cache) // MIB} of {SMALL_LIMIT // MIB} MiB were resident, with {done}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--runs", type=int)
+    parser.add_argument("--seconds", type=int)
+    arguments = parser.parse_args()
+    if not (arguments.runs or arguments.seconds):
+        all_loads_at_once()
+        values_become_larger()
+    for _ in range(arguments.runs or (1 if arguments.seconds else 20)):
+        clients_take_no_keys(arguments.seconds or 5)
+
+
+main()

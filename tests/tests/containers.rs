@@ -71,6 +71,23 @@ fn a_replica_that_hangs_is_dropped_before_the_container_is_full() {
 }
 
 #[test]
+fn a_request_or_a_reply_that_the_container_cannot_hold_ends_only_its_client() {
+    let args = ["--maxmemory", "75%", "--maxmemory-policy", "allkeys-lru", "--save", ""];
+    let Some((server, _folder)) = &start_limited(&args) else { return };
+    let (mut client, element) = (server.client(), "x".repeat(1 << 20));
+    (0..150).for_each(|_| _ = client.ok(&format!("RPUSH list {element}")));
+    eventually("a reply has less room than the list", || {
+        server.client().try_call(&["LRANGE", "list", "0", "-1"]).is_err()
+    });
+    assert!(server.log().contains("no memory for"));
+    client
+        .send_raw(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$390000000\r\n{}", &element[..50_000]).as_bytes())
+        .unwrap();
+    eventually("the request is refused", || server.log().contains("no memory for its request"));
+    assert_eq!([server.run("LLEN list"), server.info("evicted_keys")], ["150", "0"]);
+}
+
+#[test]
 fn maxmemory_above_the_limit_gets_a_warning() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
     assert!(server.log().contains("may use only 400000000"));

@@ -31,6 +31,36 @@ fn replies_that_nobody_reads_count_and_evict_no_key() {
     tests::eventually("they are gone", || number(&mut client, "mem_queries") < 1_000_000);
 }
 
+#[test]
+fn requests_that_are_half_read_evict_no_key() {
+    let server =
+        Server::start(&["--save", "", "--maxmemory", "16mb", "--maxmemory-policy", "allkeys-random"]);
+    let mut client = server.client();
+    fill(&mut client);
+    let begun = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000000\r\n{}", "x".repeat(8_000_000));
+    let mut uploads = [(); 4].map(|()| server.client());
+    uploads.iter_mut().for_each(|upload| upload.send_raw(begun.as_bytes()).expect("it reads"));
+    tests::eventually("the requests count", || number(&mut client, "used_memory") > 35_000_000);
+    client.ok("SET one more");
+    assert_eq!(number(&mut client, "evicted_keys"), 0);
+}
+
+#[test]
+fn script_flush_frees_the_interpreters_of_idle_workers() {
+    let server = Server::start(&["--save", ""]);
+    let mut client = server.client();
+    for script in 0..50 {
+        let orders = String::from_iter((0..1000).map(|at| format!("'order:{script}:{at}',")));
+        assert_eq!(
+            client.try_call(&["EVAL", &format!("return #{{{orders}}}"), "0"]).unwrap(),
+            Value::Int(1000)
+        );
+    }
+    assert!(number(&mut client, "used_memory_lua") > 1_000_000);
+    client.ok("SCRIPT FLUSH");
+    tests::eventually("they are gone", || number(&mut client, "used_memory_lua") < 200_000);
+}
+
 /// Kilobytes of memory that the process has had at most.
 fn peak_kb(client: &mut Client) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", number(client, "process_id")));

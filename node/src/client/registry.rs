@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// CLIENT LIST counts unsent bytes in blocks of this size, which Redis keeps them in.
 const OUTPUT_BLOCK_BYTES: usize = 16 * 1024;
+/// So much of a client's input counts for `maxmemory`. More is claimed beside it.
+pub(crate) const UNCLAIMED_INPUT_BYTES: usize = 32 * 1024;
 
 /// One client. Numbers are written by its worker after each batch, without synchronisation.
 pub struct Client {
@@ -69,6 +71,7 @@ pub struct Client {
     counted: AtomicUsize,
     counted_shared: AtomicUsize,
     counted_for_eviction: AtomicUsize,
+    counted_upload: AtomicUsize,
     pub resp: AtomicU32,
     /// Id of the last command's spec plus one; 0: none yet.
     pub command: AtomicUsize,
@@ -156,6 +159,8 @@ pub mod state {
     pub const IMPORT_SOURCE: u32 = 1 << 13;
     /// It is another node's router, and takes marked refusals. It has no letter.
     pub const HOP: u32 = 1 << 14;
+    /// CLIENT CAPA REDIRECT. It has no letter.
+    pub(crate) const TAKES_REDIRECTS: u32 = 1 << 15;
 }
 
 /// All clients, by id.
@@ -178,7 +183,9 @@ pub struct Clients {
     bytes: AtomicUsize,
     /// What of that is shared.
     shared_bytes: AtomicUsize,
-    /// What of that is neither shared nor a reply.
+    /// What of that is input beyond [`UNCLAIMED_INPUT_BYTES`].
+    upload_bytes: AtomicUsize,
+    /// What is none of these, and no reply.
     bytes_for_eviction: AtomicUsize,
     /// What they may be at most, `maxmemory-clients`; 0: any number.
     pub bytes_max: AtomicUsize,
@@ -240,6 +247,7 @@ impl Client {
             (session.is_no_touch, state::NO_TOUCH),
             (session.is_import_source, state::IMPORT_SOURCE),
             (session.marks_refusals, state::HOP),
+            (session.takes_redirects(), state::TAKES_REDIRECTS),
             (session.watches.as_ref().is_some_and(|w| w.is_dirty()), state::DIRTY),
         ];
         let set = flags.iter().filter(|(is, _)| *is).fold(0, |set, (_, f)| set | f);
@@ -313,6 +321,7 @@ impl Clients {
             counted: AtomicUsize::new(0),
             counted_shared: AtomicUsize::new(0),
             counted_for_eviction: AtomicUsize::new(0),
+            counted_upload: AtomicUsize::new(0),
             resp: AtomicU32::new(2),
             command: AtomicUsize::new(0),
             total_commands: AtomicU64::new(0),
@@ -389,21 +398,36 @@ impl Clients {
     pub(crate) fn bytes_for_eviction(&self) -> usize {
         self.bytes_for_eviction.load(Ordering::Relaxed)
     }
+    /// Long requests that are being read.
+    pub(crate) fn upload_bytes(&self) -> usize {
+        self.upload_bytes.load(Ordering::Relaxed)
+    }
     /// Replies that clients have not read yet.
     pub(crate) fn reply_bytes(&self) -> usize {
-        self.bytes().saturating_sub(self.shared_bytes()).saturating_sub(self.bytes_for_eviction())
+        self.bytes().saturating_sub(self.shared_bytes() + self.bytes_for_eviction() + self.upload_bytes())
     }
     /// Counts what a client takes now, unless it has ended or is about to.
     pub fn count_bytes(&self, client: &Client) {
         let now = client.memory_bytes();
         let has_ended = || client.is_gone.load(Ordering::Relaxed) || client.is_killed();
-        if client.counted.load(Ordering::Relaxed) == now || has_ended() {
+        let input =
+            client.query_bytes.load(Ordering::Relaxed) + client.argument_bytes.load(Ordering::Relaxed);
+        let upload = input.saturating_sub(UNCLAIMED_INPUT_BYTES);
+        let is_upload_counted = client.counted_upload.load(Ordering::Relaxed) == upload;
+        if client.counted.load(Ordering::Relaxed) == now && is_upload_counted || has_ended() {
             return;
         }
         let renew = |sum: &AtomicUsize, counted: &AtomicUsize, now: usize| {
             sum.fetch_add(now.wrapping_sub(counted.swap(now, Ordering::AcqRel)), Ordering::Relaxed);
         };
+        // In this order no other thread takes a growing request for a reply.
+        if upload > client.counted_upload.load(Ordering::Relaxed) {
+            renew(&self.upload_bytes, &client.counted_upload, upload);
+        }
         renew(&self.bytes, &client.counted, now);
+        if upload < client.counted_upload.load(Ordering::Relaxed) {
+            renew(&self.upload_bytes, &client.counted_upload, upload);
+        }
         let shared = client.shared_bytes.load(Ordering::Relaxed);
         if client.counted_shared.load(Ordering::Relaxed) != shared {
             renew(&self.shared_bytes, &client.counted_shared, shared);
@@ -411,7 +435,7 @@ impl Clients {
         // The output of a subscriber or a monitor comes of what others write.
         let is_listening = client.has(state::SUBSCRIBED | state::MONITOR);
         let left_out = if is_listening { shared } else { client.output_bytes.load(Ordering::Relaxed) };
-        let for_eviction = now.saturating_sub(left_out);
+        let for_eviction = now.saturating_sub(left_out + upload);
         if client.counted_for_eviction.load(Ordering::Relaxed) != for_eviction {
             renew(&self.bytes_for_eviction, &client.counted_for_eviction, for_eviction);
         }
@@ -422,6 +446,7 @@ impl Clients {
     fn uncount(&self, client: &Client) {
         self.bytes.fetch_sub(client.counted.swap(0, Ordering::AcqRel), Ordering::Relaxed);
         self.shared_bytes.fetch_sub(client.counted_shared.swap(0, Ordering::AcqRel), Ordering::Relaxed);
+        self.upload_bytes.fetch_sub(client.counted_upload.swap(0, Ordering::AcqRel), Ordering::Relaxed);
         let for_eviction = client.counted_for_eviction.swap(0, Ordering::AcqRel);
         self.bytes_for_eviction.fetch_sub(for_eviction, Ordering::Relaxed);
     }

@@ -339,6 +339,8 @@ enum Condition {
     LibName(String),
     LibVersion(String),
     Flags(String),
+    /// The letters of CLIENT CAPA.
+    Capabilities(String),
     Db(u16),
     AgeS(i64),
     IdleS(i64),
@@ -357,6 +359,9 @@ impl Condition {
             Condition::LibName(name) => *name == client.text().lib_name,
             Condition::LibVersion(version) => *version == client.text().lib_version,
             Condition::Flags(flags) => flags.chars().all(|f| client.flags().contains(f)),
+            Condition::Capabilities(letters) => {
+                letters.is_empty() || client.has(crate::client::registry::state::TAKES_REDIRECTS)
+            }
             Condition::Db(db) => *db == client.db.load(Ordering::Relaxed),
             Condition::AgeS(s) => client.age_s(now_ms) >= *s,
             Condition::IdleS(s) => client.idle_s(now_ms) >= *s,
@@ -424,6 +429,10 @@ impl Filter {
             "LIB-NAME" => Condition::LibName(value),
             "LIB-VER" => Condition::LibVersion(value),
             "FLAGS" => Condition::Flags(value),
+            "CAPA" if value.chars().any(|letter| letter != 'r') => {
+                return Err(Error::err(&format!("Unknown capa found in the provided filter: {value}")));
+            }
+            "CAPA" => Condition::Capabilities(value),
             "DB" => Condition::Db(
                 u16::try_from(count("DB")?)
                     .ok()

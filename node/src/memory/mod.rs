@@ -6,6 +6,7 @@ pub mod lazy_free;
 pub(crate) mod process;
 pub(crate) mod queries;
 pub(crate) mod room;
+pub(crate) mod uploads;
 pub mod usage;
 
 // Old paths, for programs that use this crate as a library. Nothing in the workspace uses them.

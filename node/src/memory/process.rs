@@ -1,11 +1,13 @@
 //! What the kernel and the allocator know of the process's memory. To ask them takes three times as long as a command, so an answer
 //! serves for a tenth of a second, as in Redis.
 
+use super::uploads::Uploads;
 use crate::env::Env;
 use crate::env::allocator::Memory;
 use proto::Mono;
+use proto::resp::ReplyRoom;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use storage::slab;
 use tokio::sync::Notify;
@@ -32,6 +34,9 @@ pub(crate) struct Room {
     pub free: AtomicU64,
     /// Above this, the clients with the longest unread replies are disconnected.
     pub replies_max: AtomicU64,
+    /// For replies that are being built, and requests that are being read.
+    pub replies: Arc<ReplyRoom>,
+    pub uploads: Arc<Uploads>,
     /// From this [`Mono`] on, a worker measures `free` again.
     pub next_look: AtomicU64,
     /// The holes between small objects are needed: defragmentation works without pauses. `hurry` wakes it.
@@ -51,6 +56,8 @@ impl Default for Room {
             limit: 0.into(),
             free: u64::MAX.into(),
             replies_max: u64::MAX.into(),
+            replies: Arc::default(),
+            uploads: Arc::default(),
             next_look: u64::MAX.into(),
             needs_holes: false.into(),
             hurry: Notify::new(),

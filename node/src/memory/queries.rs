@@ -27,8 +27,11 @@ fn automatic(maxmemory: u64, limit: u64) -> u64 {
 }
 
 pub(super) fn renew<E: Env>(shared: &Shared<E>) {
-    let bytes = replies_and_cursors(shared) + shared.graphs.left_behind_bytes();
-    shared.engine.keyspace.query_share().set_left_behind(bytes);
+    let (scripts, share) = (&shared.engine.scripts, shared.engine.keyspace.query_share());
+    scripts.follow_share(share);
+    share.set_left_behind(
+        replies_and_cursors(shared) + shared.graphs.left_behind_bytes() + scripts.idle_bytes(),
+    );
 }
 
 pub(crate) fn replies_and_cursors<E: Env>(shared: &Shared<E>) -> usize {

@@ -1,4 +1,4 @@
-//! What `maxmemory` leaves of the memory that the process may use. Queries, unread replies and slow replicas give way before that is gone.
+//! What `maxmemory` leaves of the memory that the process may use. Requests, queries, replies and slow replicas give way before that is gone.
 //!
 //! The free memory is measured at each cron run. Until the next, each of them may take only a part of it. So may the pages that they have
 //! freed, which the allocator would keep for a second.
@@ -55,6 +55,27 @@ pub(super) fn look<E: Env>(shared: &Shared<E>, now: Mono) {
     }
 }
 
+/// Measures for a request that needs `bytes`.
+pub(crate) fn look_for<E: Env>(shared: &Shared<E>, bytes: u64, now: Mono) {
+    if shared.room.free.load(Relaxed) != u64::MAX
+        && let Some(free) = measure(shared, bytes + RESERVE_BYTES)
+    {
+        note_free(shared, free, now);
+    }
+}
+
+/// Only the reserve is left.
+pub(crate) fn is_short<E: Env>(shared: &Shared<E>) -> bool {
+    shared.room.free.load(Relaxed) < reserve_bytes(shared.room.limit.load(Relaxed)) * 3 / 4
+}
+
+/// Whether a request may take `bytes` of `free` without a claim.
+pub(crate) fn is_plenty(free: u64, bytes: u64) -> bool {
+    /// Choice: all connections of a server can hardly begin to send so much between two cron runs.
+    const UNCLAIMED_BYTES_MAX: u64 = 256 << 10;
+    free == u64::MAX || free >= NEAR_BYTES && bytes <= UNCLAIMED_BYTES_MAX
+}
+
 /// With less than `low_bytes` free, the allocator first gives back what it can.
 fn measure<E: Env>(shared: &Shared<E>, low_bytes: u64) -> Option<u64> {
     let free = || Some(shared.room.limit.load(Relaxed).saturating_sub(process::resident_bytes()?));
@@ -67,6 +88,9 @@ fn measure<E: Env>(shared: &Shared<E>, low_bytes: u64) -> Option<u64> {
 fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
     let room = &shared.room;
     room.free.store(free, Relaxed);
+    let growing_max = (free.saturating_sub(RESERVE_BYTES) / 2).max(PART_BYTES_MIN.min(free / 2));
+    room.replies.set_max(growing_max.try_into().unwrap_or(usize::MAX));
+    room.uploads.note_free(free, reserve_bytes(room.limit.load(Relaxed)) / 2);
     room.next_look.store(if free < NEAR_BYTES { (now + BETWEEN_LOOKS).0 } else { u64::MAX }, Relaxed);
     let beside_keys = room.limit.load(Relaxed).saturating_sub(shared.settings().engine.maxmemory);
     let needs_holes = free < (beside_keys / 2).max(2 * RESERVE_BYTES)
@@ -80,13 +104,21 @@ fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
     }
 }
 
-/// Keys may grow only by what is free. No key is evicted for queries, replies and slow replicas, which give way by themselves.
+/// Keys may grow only by what is free. No key is evicted for requests, queries, replies and slow replicas, which give way by themselves.
 fn lost_bytes<E: Env>(shared: &Shared<E>) -> u64 {
     let (keyspace, limit) = (&shared.engine.keyspace, shared.room.limit.load(Relaxed));
     let free = limit.saturating_sub(process::anonymous_bytes().unwrap_or(0));
-    let passing = shared.feed.surplus_bytes() + keyspace.query_share().used() as u64;
+    super::queries::renew(shared);
+    let of_clients =
+        keyspace.query_share().used() + shared.clients.upload_bytes() + shared.room.replies.claimed();
+    let passing = shared.feed.surplus_bytes() + of_clients as u64;
     let available = keyspace.used_bytes() + usage::counted(shared) + passing + free;
-    (shared.settings().engine.maxmemory + RESERVE_BYTES.min(limit / 10)).saturating_sub(available)
+    (shared.settings().engine.maxmemory + reserve_bytes(limit)).saturating_sub(available)
+}
+
+/// What keys leave of the process's limit.
+fn reserve_bytes(limit: u64) -> u64 {
+    RESERVE_BYTES.min(limit / 10)
 }
 
 /// Defragmentation leaves a sixteenth.

@@ -4,7 +4,7 @@
 //! beyond the backlog's size, since replicas or the log are behind. Were they counted, each eviction would be a command
 //! that makes them more. Interpreters are left out as well, whose memory is not in Redis's `used_memory` either.
 //!
-//! Unlike in Redis, what reads take does not count: it has a limit of its own (`queries.rs`).
+//! Unlike in Redis, what reads and long requests take does not count: they have limits of their own (`queries.rs`, `uploads.rs`).
 
 use crate::client::registry::state;
 use crate::env::Env;
@@ -120,10 +120,9 @@ pub fn renew<E: Env>(shared: &Shared<E>) {
     super::room::renew(shared);
     if shared.settings().engine.maxmemory > 0 {
         let indexes = shared.engine.search.defined_bytes() as u64;
-        shared
-            .counters
-            .text_bytes
-            .store(Overhead { indexes, ..Overhead::of(shared) }.texts(), Ordering::Relaxed);
+        let texts = Overhead { indexes, ..Overhead::of(shared) }.texts();
+        let evaluated = shared.engine.scripts.cache.evaluated_bytes() as u64;
+        shared.counters.text_bytes.store(texts.saturating_sub(evaluated), Ordering::Relaxed);
     }
 }
 

@@ -10,8 +10,9 @@ use super::staging::AFTER_BATCH;
 use super::{LastSeen, Worker};
 use crate::client::message::Message;
 use crate::client::pubsub::Subscriptions;
-use crate::client::registry::{Client, Door};
+use crate::client::registry::{Client, Door, UNCLAIMED_INPUT_BYTES};
 use crate::env::Env;
+use crate::memory::uploads::Upload;
 use crate::peer::compression::Decompressor;
 use crate::route::answer::Routed;
 use crate::shared::held_replies::Released;
@@ -49,7 +50,7 @@ const WRITE_BYTES: usize = 512 * 1024;
 /// Pieces of output that one system call takes at most. A choice: its cost is then small beside that of the pieces.
 const PIECES_MAX: usize = 64;
 /// A command of which more than this has arrived is read into the connection's own buffer.
-const OWN_BUFFER_BYTES: usize = 32 * 1024;
+const OWN_BUFFER_BYTES: usize = UNCLAIMED_INPUT_BYTES;
 /// Bytes of replies at which a connection's part of a batch ends: `client-output-buffer-limit` is looked at between batches, so this is by
 /// how much a pipeline may exceed it. Choice: twice the default soft limit of subscribers in redis.conf.
 pub const TURN_REPLY_BYTES: usize = 16 * 1024 * 1024;
@@ -143,6 +144,10 @@ pub struct Connection<E: Env> {
     /// What came behind it while the client waited for a reply, in parts. There is none unless `has_deferred` is set.
     aside: RefCell<VecDeque<Vec<u8>>>,
     aside_bytes: Cell<usize>,
+    /// The memory of the long request that is on its way.
+    pub(super) upload: RefCell<Option<Box<Upload>>>,
+    /// It reads nothing behind a command that waits, since memory is short.
+    is_read_deferred: Cell<bool>,
     /// How far `input` was parsed.
     pub partial: RefCell<Option<Box<Partial>>>,
     /// `input` holds complete commands.
@@ -226,6 +231,8 @@ impl<E: Env> Connection<E> {
             input: RefCell::default(),
             aside: RefCell::default(),
             aside_bytes: Cell::new(0),
+            upload: RefCell::default(),
+            is_read_deferred: Cell::new(false),
             partial: RefCell::default(),
             has_deferred: Cell::new(false),
             traffic_look: Cell::default(),
@@ -458,6 +465,7 @@ impl<E: Env> Connection<E> {
                             return Poll::Pending;
                         }
                     }
+                    Poll::Ready(false) if self.phase.get() == Phase::Closing => {}
                     // Who will send no more still gets what other nodes answer.
                     Poll::Ready(false) if self.has_output() && self.routing().is_some() => {
                         self.set_phase(Phase::Closing);
@@ -587,8 +595,15 @@ impl<E: Env> Connection<E> {
     fn read(self: &Rc<Self>, cx: &mut Context<'_>, worker: &Rc<Worker<E>>, taken: &mut usize) -> Poll<bool> {
         let is_own = self.input.borrow().len() >= OWN_BUFFER_BYTES;
         let read = if is_own {
+            if !std::task::ready!(worker.claim_input(self, self.bytes_to_claim(), &self.waker)) {
+                return Poll::Ready(false);
+            }
             let room = self.make_room();
-            self.read_into(cx, &mut self.input.borrow_mut(), room)
+            let read = self.read_into(cx, &mut self.input.borrow_mut(), room);
+            if let (Poll::Ready(Ok(bytes)), Some(upload)) = (&read, &mut *self.upload.borrow_mut()) {
+                upload.note_read(*bytes as u64);
+            }
+            read
         } else {
             worker.with_input(|buf| {
                 let start = buf.len();
@@ -618,6 +633,26 @@ impl<E: Env> Connection<E> {
         Poll::Ready(alive)
     }
 
+    /// The rest of a long argument, or one read. A buffer that grows is copied, so its bytes count too.
+    fn bytes_to_claim(&self) -> usize {
+        let (len, capacity) = (self.input.borrow().len(), self.input.borrow().capacity());
+        let bytes = self.long_argument_end().filter(|end| *end > len).map_or(OWN_READ_BYTES, |end| end - len);
+        if len + bytes > capacity && len > OWN_READ_BYTES { len + bytes } else { bytes }
+    }
+    /// It does not read, since memory is short. Background work wakes it.
+    pub(super) fn waits_for_memory(&self) -> bool {
+        self.is_read_deferred.get() || self.upload.borrow().as_ref().is_some_and(|upload| upload.is_waiting())
+    }
+    /// Its request is complete, or its client has stopped sending.
+    pub(super) fn end_upload(&self) {
+        self.upload.take();
+    }
+    /// Background work has woken it.
+    pub(super) fn retry_reading(&self) {
+        self.is_read_deferred.set(false);
+        self.wake();
+    }
+
     /// Makes room for what is read next. For a long argument, whose length is known, it is made once and for little more, so that its
     /// buffer is not copied while it grows, and may become the value ([`SharedBytes::part`]). The memory is taken when bytes arrive.
     /// Returns how many to read.
@@ -644,6 +679,10 @@ impl<E: Env> Connection<E> {
         // Clients write on while they wait, and some read nothing before they have written all.
         // A long command ends without them, and what follows it is copied less often if it is read afterwards.
         if self.input_bytes() > max || self.is_long_command.get() && self.input_bytes() >= OWN_READ_BYTES {
+            return Poll::Pending;
+        }
+        if self.input_bytes() >= OWN_BUFFER_BYTES && worker.defers_reading(self) {
+            self.is_read_deferred.set(true);
             return Poll::Pending;
         }
         let is_first = self.aside_bytes.get() == 0 && self.input.borrow().len() < ASIDE_BYTES;

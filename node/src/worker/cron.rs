@@ -24,6 +24,9 @@ use std::time::Duration;
 /// Keys that are removed in one round, since their time has come, before the next begins.
 const EXPIRED_PER_ROUND_MAX: usize = 20_000;
 
+/// A client that sends nothing for so long leaves the memory that it has announced to others. It claims it again when it goes on.
+const CLAIM_IDLE_MAX: Duration = Duration::from_secs(1);
+
 /// F10. An EXEC that has come runs, however long it has to wait. It may still stand in the socket if this worker was busy, and long
 /// values may be on their way. So a hold ends only when nothing has come or left between two looks.
 fn has_abandoned_hold<E: Env>(connection: &Connection<E>, now: Mono) -> bool {
@@ -54,7 +57,8 @@ fn needs_rounds<E: Env>(connection: &Connection<E>, is_cluster: bool) -> bool {
         Phase::Blocked => is_cluster,
         _ => !session.is_replica,
     };
-    waits || connection.has_output() || session.in_multi() || connection.is_routed()
+    let has_upload = connection.waits_for_memory() || connection.upload.borrow().is_some();
+    waits || has_upload || connection.has_output() || session.in_multi() || connection.is_routed()
 }
 
 impl<E: Env> Worker<E> {
@@ -77,6 +81,7 @@ impl<E: Env> Worker<E> {
             crate::memory::usage::renew(&self.shared);
             engine::execute::transaction::remove_left_marks(&self.shared.engine);
         }
+        self.tidy_interpreters();
         self.count_round(batch_state);
         self.rebalance(batch_state);
         self.core.borrow_mut().sampler.calm(now.mono);
@@ -139,6 +144,13 @@ impl<E: Env> Worker<E> {
                 // The script that it waits for may have become slow (F13).
                 connection.unpark();
             }
+            if connection.waits_for_memory() {
+                connection.traffic_look.set((connection.client.traffic(), now.mono));
+                connection.retry_reading();
+            } else if connection.upload.borrow().is_some() && silence(&connection, now.mono) >= CLAIM_IDLE_MAX
+            {
+                connection.end_upload();
+            }
             self.check_output(&connection, settings, now);
             // What a replica has not got stands in the feed, and its link counts it.
             let is_replica = connection.session.borrow().is_replica;
@@ -176,7 +188,7 @@ impl<E: Env> Worker<E> {
             }
             if settings.timeout_s > 0
                 && !may_idle
-                && silence(&connection, now.mono).as_secs() >= settings.timeout_s as u64
+                && silence(&connection, now.mono).as_secs() >= settings.timeout_s
                 && idle_ms > settings.timeout_s as i64 * 1000
                 && !is_waiting
             {

@@ -70,6 +70,7 @@ impl<E: Env> Worker<E> {
                 self.check_query(connection)
             }
             Ok(end) => {
+                connection.end_upload();
                 *connection.input.borrow_mut() = batch.own[place][end..].to_vec();
                 if batch.items.len() - before >= count {
                     connection.has_deferred.set(true);

@@ -350,7 +350,9 @@ impl<E: Env> Side<E> {
         if done.session.users_epoch != shared.users.epoch() && done.session.user().is_some() {
             crate::acl::change::renew_running(shared, &mut done.session);
         }
-        done.reply = Reply::with_references(done.session.is_resp3);
+        done.reply = Reply::within(shared.room.replies.clone(), done.session.is_resp3);
+        done.reply
+            .set_bytes_max(super::reply::output_limit(&done.session, state.settings).hard_bytes as usize);
         state.start_clocks(shared, &mut executor.local);
         let (begun, is_valid) = (executor.local.ticked, Cell::new(true));
         let Some(inside) = gate.enter_soon().map(RefCell::new) else {

@@ -34,6 +34,7 @@ mod scripts;
 pub mod shard_channels;
 mod shared_waits;
 mod staging;
+mod uploads;
 pub(crate) mod wait;
 
 use crate::env::task::spawn_local;
@@ -194,7 +195,7 @@ impl<E: Env> Worker<E> {
             batch: RefCell::new(Some(Box::default())),
             core: RefCell::new(Core {
                 local,
-                out: Reply::with_references(false),
+                out: Reply::within(shared.room.replies.clone(), false),
                 gathers_replies: false,
                 expire_cursor: Default::default(),
                 sampler,

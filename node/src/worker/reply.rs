@@ -65,13 +65,15 @@ impl<E: Env> Worker<E> {
             result.is_data && result.ran > result.later && batch_state.has_lost_lease(&self.shared);
         let ending = Ending { term: batch_state.term, written, shown, has_lost_lease };
         let Some((until, released)) = self.shared.reply_condition(ending) else {
-            core.out = Reply::with_references(false);
+            core.out.reset();
             return connection.close(false);
         };
         let until = if is_staged { until | AFTER_BATCH } else { until };
-        if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, batch_state.settings) {
+        if core.out.is_cut() {
+            self.close_for_cut_reply(connection);
+        } else if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, batch_state.settings) {
             connection.close(false);
-        } else if core.out.has_references() && !connection.is_closed() {
+        } else if (bytes > INPUT_BYTES_MAX || core.out.has_references()) && !connection.is_closed() {
             connection.send_reply(&mut core.out, until, released);
         } else if is_late && !connection.is_closed() {
             connection.send_later(core.out.as_bytes(), until, released);
@@ -79,8 +81,8 @@ impl<E: Env> Worker<E> {
             connection.send(core.out.as_bytes(), until, released);
         }
         let is_held = self.hold(connection, until, released, is_late);
-        if core.out.len() > INPUT_BYTES_MAX {
-            core.out = Reply::with_references(false);
+        if core.out.capacity() > 2 * INPUT_BYTES_MAX {
+            core.out.reset();
         }
         if !is_gathered {
             self.check_output(connection, batch_state.settings, batch_state.now);
@@ -106,7 +108,9 @@ impl<E: Env> Worker<E> {
         let Some((until, released)) = self.shared.reply_condition(ending) else {
             return connection.close(false);
         };
-        if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, &settings) {
+        if reply.is_cut() {
+            return self.close_for_cut_reply(connection);
+        } else if bytes > LONG_REPLY_BYTES && self.is_too_long(connection, bytes, &settings) {
             return connection.close(false);
         }
         self.stats().net_out.add(bytes as u64);
@@ -116,6 +120,16 @@ impl<E: Env> Worker<E> {
         self.hold(connection, until, released, false);
         self.check_output(connection, &settings, now);
         self.go_on(connection);
+    }
+
+    #[cold]
+    fn close_for_cut_reply(&self, connection: &Connection<E>) {
+        self.shared.counters.tallies.add(Tally::OutputLimitClosed, 1);
+        tracing::warn!(
+            client = connection.id,
+            "client closed: its reply is above the output limit, or the process has no memory for it"
+        );
+        connection.close(false);
     }
 
     /// Whether so many bytes more are above the client's hard limit: then it gets none of them.
@@ -191,7 +205,8 @@ impl<E: Env> Worker<E> {
 }
 
 /// A router's link carries the replies of many clients. The router applies the limit to each of them.
-fn output_limit(session: &engine::Session, settings: &NodeSettings) -> OutputLimit {
+#[inline]
+pub(super) fn output_limit(session: &engine::Session, settings: &NodeSettings) -> OutputLimit {
     match session.is_subscribed() {
         true => settings.output_limits[2],
         false if session.face == Face::Hop => OutputLimit::default(),

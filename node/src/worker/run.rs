@@ -4,6 +4,7 @@ use super::batch::{ArgList, Batch, Group, Item};
 use super::connection::{Connection, Phase, TURN_REPLY_BYTES};
 use super::host::NodeHost;
 use super::long_commands::{self, Choice, LongCommands};
+use super::reply::output_limit;
 use super::sampler::Sampler;
 use super::scripts::GateMode;
 use super::staging::runs_beside_stage;
@@ -263,6 +264,7 @@ impl<E: Env> Worker<E> {
             self.renew_user(connection);
         }
         let mut session = connection.session.borrow_mut();
+        core.out.set_bytes_max(output_limit(&session, batch_state.settings).hard_bytes as usize);
         let (written, is_hop) = (session.written, session.face == Face::Hop);
         let looked_up = || self.stats().lookups() + self.scripts.with_keys.get();
         let looked_up_before = looked_up();

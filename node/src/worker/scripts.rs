@@ -300,6 +300,17 @@ impl<E: Env> Worker<E> {
         outcome
     }
 
+    /// Background work: see [`engine::script::LocalScripts::tidy`].
+    pub(super) fn tidy_interpreters(&self) {
+        let scripts = &self.shared.engine.scripts;
+        self.core.borrow_mut().local.scripts.tidy(scripts);
+        let mut place = self.scripts.place.replace(Place::Away);
+        if let Place::Here(runner, _) = &mut place {
+            runner.executor.local.scripts.tidy(scripts);
+        }
+        self.scripts.place.set(place);
+    }
+
     fn take_runner(&self) -> Option<(Box<Runner<E>>, DefaultStack)> {
         match self.scripts.place.replace(Place::Away) {
             Place::Here(runner, stack) => Some((runner, stack)),

@@ -6,6 +6,7 @@ mod fields;
 mod refusal;
 mod reply;
 mod reply_end;
+mod reply_limit;
 mod request;
 
 pub use decode::{DecodeError, Value, decode};
@@ -14,6 +15,8 @@ pub use fields::Fields;
 pub use refusal::Refusal;
 pub use reply::{Piece, Reply, format_double, percent_g, push_bulk};
 pub use reply_end::ReplyEnd;
+#[doc(hidden)]
+pub use reply_limit::ReplyRoom;
 #[doc(hidden)]
 pub use request::arguments;
 pub use request::{

@@ -1,8 +1,12 @@
 //! Replies: one writer for RESP2 and RESP3, which a connection or a test reads back as bytes.
+//!
+//! A reply that meets its limit is *cut*: further bytes are dropped, so no command has to know. Whoever has set a limit asks before sending.
 
 use super::Shortest;
+use super::reply_limit::{ReplyLimit, ReplyRoom};
 use crate::SharedBytes;
 use std::borrow::Cow;
+use std::sync::Arc;
 
 /// Replies in the order of their commands, encoded for one connection.
 #[derive(Default, Clone, Debug)]
@@ -13,7 +17,15 @@ pub struct Reply {
     takes_references: bool,
     /// These, each with its place in `buf`.
     references: Vec<(usize, SharedBytes)>,
+    /// Up to this length `buf` grows without asking `limit`.
+    granted: usize,
+    limit: ReplyLimit,
+    /// The length at which it was cut.
+    cut_at: Option<usize>,
 }
+
+/// The kind, 20 characters and the line break; and the line break behind a string.
+const FRAMING_BYTES: usize = 25;
 
 /// A string from which on a reply refers to it. Choice: to copy less takes about as long as the two more writes that this costs.
 const REFERRED_BYTES: usize = 64 << 10;
@@ -31,6 +43,37 @@ impl Reply {
     /// For who sends it in pieces ([`Reply::take_pieces`]): long strings are referred to instead of copied.
     pub fn with_references(is_resp3: bool) -> Reply {
         Reply { takes_references: true, ..Reply::new(is_resp3) }
+    }
+    /// As [`Reply::with_references`]. It is cut when `room` has no more for it.
+    #[doc(hidden)]
+    pub fn within(room: Arc<ReplyRoom>, is_resp3: bool) -> Reply {
+        let mut reply = Reply::with_references(is_resp3);
+        reply.limit.room = Some(room);
+        reply
+    }
+    /// It is cut when it would grow beyond so many bytes, or 2 MiB if that is more. 0: no limit.
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.limit.bytes_max = bytes;
+    }
+    /// Bytes are missing: it must not be sent.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_cut(&self) -> bool {
+        self.cut_at.is_some()
+    }
+    /// Bytes of its buffer.
+    #[doc(hidden)]
+    #[inline]
+    pub fn capacity(&self) -> usize {
+        self.buf.capacity()
+    }
+    /// As [`Reply::clear`], and frees its memory.
+    #[doc(hidden)]
+    pub fn reset(&mut self) {
+        self.clear();
+        self.take_buffer();
     }
     pub fn is_resp3(&self) -> bool {
         self.is_resp3
@@ -96,18 +139,27 @@ impl Reply {
     /// Forgets what was written after the first `len` bytes.
     pub fn truncate(&mut self, len: usize) {
         self.buf.truncate(len);
+        self.cut_at.take_if(|at| len <= *at);
         if self.has_references() {
             self.references.retain(|(place, _)| *place < len);
         }
     }
     /// Takes what was written from a length on.
     pub fn split_off(&mut self, len: usize) -> Vec<u8> {
-        let taken = self.since(len).into_owned();
+        let (taken, was_cut) = (self.since(len).into_owned(), self.is_cut());
         self.truncate(len);
+        if was_cut {
+            self.cut();
+        }
         taken
     }
     pub fn take(&mut self) -> Vec<u8> {
-        if self.has_references() { self.split_off(0) } else { std::mem::take(&mut self.buf) }
+        if self.has_references() { self.split_off(0) } else { self.take_buffer() }
+    }
+    fn take_buffer(&mut self) -> Vec<u8> {
+        self.granted = 0;
+        self.limit.release();
+        std::mem::take(&mut self.buf)
     }
     /// Takes what is sent, in order.
     pub fn take_pieces(&mut self) -> Vec<Piece> {
@@ -116,16 +168,55 @@ impl Reply {
             pieces.push(Piece::Own(self.buf.split_off(place)));
             pieces.push(Piece::Shared(string));
         }
-        pieces.push(Piece::Own(std::mem::take(&mut self.buf)));
+        pieces.push(Piece::Own(self.take_buffer()));
         pieces.reverse();
         pieces
     }
     /// Appends bytes that are encoded already.
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.buf.extend_from_slice(bytes);
+        if self.has_room(bytes.len()) {
+            self.buf.extend_from_slice(bytes);
+        }
     }
     pub fn reserve(&mut self, bytes: usize) {
-        self.buf.reserve(bytes);
+        let wanted = self.buf.len().saturating_add(bytes);
+        if wanted > self.granted {
+            self.grow(self.granted, wanted);
+        }
+    }
+
+    /// False: it is cut. Constant replies such as OK do not ask, since a request has at least as many bytes.
+    #[inline(always)]
+    fn has_room(&mut self, bytes: usize) -> bool {
+        self.buf.len() + bytes <= self.granted || self.grow_or_cut(bytes)
+    }
+    #[cold]
+    #[inline(never)]
+    fn grow_or_cut(&mut self, bytes: usize) -> bool {
+        let needed = self.buf.len() + bytes;
+        let has_grown = self.grow(needed, needed);
+        if !has_grown {
+            self.cut();
+        }
+        has_grown
+    }
+    /// Doubles the buffer, or makes it as long as `wanted`, as far as the limit allows. False: not even as `needed`.
+    fn grow(&mut self, needed: usize, wanted: usize) -> bool {
+        if self.is_cut() {
+            return false;
+        }
+        let Some(granted) = self.limit.grant(needed, wanted.max(2 * self.granted)) else { return false };
+        self.buf.reserve_exact(granted.saturating_sub(self.buf.len()));
+        self.granted = granted;
+        true
+    }
+    /// One byte follows the cut, so a length says whether it was taken before or after that.
+    fn cut(&mut self) {
+        if !self.is_cut() {
+            (self.cut_at, self.granted) = (Some(self.buf.len()), 0);
+            self.buf.reserve_exact(1);
+            self.buf.push(0);
+        }
     }
 
     pub fn ok(&mut self) {
@@ -140,6 +231,9 @@ impl Reply {
         self.line(b'-', text);
     }
     fn line(&mut self, kind: u8, text: &str) {
+        if !self.has_room(text.len() + FRAMING_BYTES) {
+            return;
+        }
         self.buf.push(kind);
         self.buf.extend(text.bytes().map(|c| if c == b'\r' || c == b'\n' { b' ' } else { c }));
         self.buf.extend_from_slice(b"\r\n");
@@ -150,11 +244,15 @@ impl Reply {
     }
     #[inline]
     fn header(&mut self, kind: u8, value: i64) {
-        push_header(&mut self.buf, kind, value);
+        if self.has_room(FRAMING_BYTES) {
+            push_header(&mut self.buf, kind, value);
+        }
     }
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        push_bulk(&mut self.buf, bytes);
+        if self.has_room(bytes.len() + FRAMING_BYTES) {
+            append_bulk(&mut self.buf, bytes);
+        }
     }
     /// As [`Reply::bulk`], of a string that need not be copied.
     pub fn bulk_shared(&mut self, string: &SharedBytes) {
@@ -185,15 +283,29 @@ impl Reply {
         /// Bytes that a short element takes, or a few more.
         const EACH: usize = 32;
         let room = (elements.size_hint().0.min(ROOM.1) * EACH).clamp(ROOM.0, ROOM.1);
-        let buf = &mut self.buf;
-        let end = elements.fold(buf.len(), |end, bytes| {
-            let frame = buf.get_mut(end..).and_then(|rest| rest.first_chunk_mut());
+        let end = elements.fold(self.buf.len(), |end, bytes| {
+            let frame = self.buf.get_mut(end..).and_then(|rest| rest.first_chunk_mut());
             match frame {
                 Some(frame) if bytes.len() <= FRAMED_MAX => end + write_framed(frame, bytes),
-                _ => push_and_make_room(buf, end, bytes, room),
+                _ => self.push_and_make_room(end, bytes, room),
             }
         });
-        buf.truncate(end);
+        self.buf.truncate(end);
+    }
+    /// Writes a bulk string at `end`: into the room that is left, or as the new end of the buffer. Then room is made behind a short one.
+    /// Returns where the room begins.
+    #[inline(never)]
+    fn push_and_make_room(&mut self, end: usize, bytes: &[u8], room: usize) -> usize {
+        if let Some(to) = self.buf.get_mut(end..end + bytes.len() + 8).filter(|_| bytes.len() < 1000) {
+            return end + write_bulk(to, bytes);
+        }
+        self.buf.truncate(end);
+        self.bulk(bytes);
+        let end = self.buf.len();
+        if bytes.len() <= FRAMED_MAX {
+            self.buf.resize((end + room).min(self.granted).max(end), 0);
+        }
+        end
     }
     /// An integer as a bulk string.
     pub fn bulk_int(&mut self, value: i64) {
@@ -227,7 +339,7 @@ impl Reply {
         const ELEMENT_BYTES: usize = 16;
         const BYTES_MAX: usize = 256 << 20;
         if elements > MANY {
-            self.buf.reserve(elements.saturating_mul(ELEMENT_BYTES).min(BYTES_MAX));
+            self.reserve(elements.saturating_mul(ELEMENT_BYTES).min(BYTES_MAX));
         }
     }
     /// An out-of-band message; an array in RESP2.
@@ -273,6 +385,9 @@ impl Reply {
         if !self.is_resp3 {
             return self.bulk(text);
         }
+        if !self.has_room(text.len() + 4 + FRAMING_BYTES) {
+            return;
+        }
         self.header(b'=', text.len() as i64 + 4);
         self.buf.extend_from_slice(format.as_bytes());
         self.buf.push(b':');
@@ -304,6 +419,9 @@ impl Reply {
         // Written at the end first, where there is room for it then.
         let end = self.buf.len();
         self.header(kind, len as i64);
+        if self.is_cut() {
+            return;
+        }
         let (mut header, bytes) = ([0; HEADER_MAX], self.buf.len() - end);
         header[..bytes].copy_from_slice(&self.buf[end..]);
         self.buf.copy_within(mark..end, mark + bytes);
@@ -336,6 +454,11 @@ fn push_long_header(buf: &mut Vec<u8>, kind: u8, value: i64) {
 #[inline]
 pub fn push_bulk(buf: &mut Vec<u8>, bytes: &[u8]) {
     buf.reserve(bytes.len() + 24);
+    append_bulk(buf, bytes);
+}
+
+#[inline]
+fn append_bulk(buf: &mut Vec<u8>, bytes: &[u8]) {
     push_header(buf, b'$', bytes.len() as i64);
     crate::copy::extend(buf, bytes);
     buf.extend_from_slice(b"\r\n");
@@ -368,22 +491,6 @@ fn short_header(header: u64, kind: u8) -> ([u8; 8], usize) {
 const FRAMED_MAX: usize = 32;
 /// Bytes of a frame: header, string, line break.
 const FRAME: usize = 8 + FRAMED_MAX + 8;
-
-/// Writes a bulk string at `end`: into the room that is left, or as the new end of the buffer. Then room is made behind a short one.
-/// Returns where the room begins.
-#[inline(never)]
-fn push_and_make_room(buf: &mut Vec<u8>, end: usize, bytes: &[u8], room: usize) -> usize {
-    if let Some(to) = buf.get_mut(end..end + bytes.len() + 8).filter(|_| bytes.len() < 1000) {
-        return end + write_bulk(to, bytes);
-    }
-    buf.truncate(end);
-    push_bulk(buf, bytes);
-    let end = buf.len();
-    if bytes.len() <= FRAMED_MAX {
-        buf.resize(end + room, 0);
-    }
-    end
-}
 
 /// Writes a bulk string of less than 1000 bytes to the begin of `to`; returns how many bytes it takes, at most eight more.
 #[inline]

@@ -9,7 +9,7 @@ use proto::resp::split_inline;
 use regex::bytes::Regex;
 use sha1::{Digest, Sha1};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Scripts that EVAL brought and that are kept. Choice: more than an application has, less than generated ones fill.
@@ -282,6 +282,8 @@ pub struct Cache {
     scripts: RwLock<Scripts>,
     flushes: AtomicU64,
     drops: AtomicU64,
+    /// By how much the texts that EVAL brought stay below [`EVALUATED_BYTES_MAX`].
+    lowered: AtomicUsize,
     /// Scripts that had to make room for others.
     pub evicted: AtomicU64,
 }
@@ -310,6 +312,14 @@ impl Cache {
     pub fn bytes(&self) -> usize {
         self.read().bytes
     }
+    /// Of these, the scripts that only EVAL brought.
+    #[doc(hidden)]
+    pub fn evaluated_bytes(&self) -> usize {
+        self.read().evaluated_bytes
+    }
+    pub(super) fn limit_evaluated(&self, bytes: usize) {
+        self.lowered.store(EVALUATED_BYTES_MAX.saturating_sub(bytes), Ordering::Relaxed);
+    }
     /// Changes whenever all scripts are forgotten.
     pub fn flushes(&self) -> u64 {
         self.flushes.load(Ordering::Acquire)
@@ -336,7 +346,7 @@ impl Cache {
             scripts.evaluated.push_back(script.sha);
             scripts.evaluated_bytes += script.body.len();
             let len = scripts.by_sha.len();
-            scripts.make_room();
+            scripts.make_room(EVALUATED_BYTES_MAX - self.lowered.load(Ordering::Relaxed));
             self.evicted.fetch_add((len - scripts.by_sha.len()) as u64, Ordering::Relaxed);
             self.drops.fetch_add((len - scripts.by_sha.len()) as u64, Ordering::AcqRel);
         }
@@ -351,9 +361,9 @@ impl Cache {
 }
 
 impl Scripts {
-    fn make_room(&mut self) {
+    fn make_room(&mut self, bytes_max: usize) {
         while self.evaluated.len() > EVALUATED_MAX
-            || self.evaluated_bytes > EVALUATED_BYTES_MAX && self.evaluated.len() > 1
+            || self.evaluated_bytes > bytes_max && self.evaluated.len() > 1
         {
             let Some(sha) = self.evaluated.pop_front() else { return };
             let is_kept = |s: &Arc<Script>| s.is_kept.load(Ordering::Relaxed);

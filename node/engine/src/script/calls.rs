@@ -187,6 +187,10 @@ impl Run<'_, '_> {
             }
         }
         self.call(args, out)?;
+        if out.is_cut() {
+            self.vm.watch().memory.count_refusal();
+            return refused(storage::meter::SHARE_IS_FULL);
+        }
         self.debugger.iter().for_each(|debugger| tell_reply(debugger, out.as_bytes()));
         Ok(())
     }
@@ -219,6 +223,7 @@ impl Run<'_, '_> {
             return Err(refusal);
         }
         self.keys.note_rights(&self.session, spec, args);
+        out.set_bytes_max(self.vm.watch().memory.reply_bytes_max());
         // The time since the last command is the script's alone.
         self.context.local.lap(self.context.ticks);
         match spec.command.run {

@@ -130,14 +130,11 @@ struct Open {
 
 /// Writes a value. Tables inside one another stand in a list, not on the thread's stack.
 fn put(results: &mut Results, stack: &mut Stack, value: Seen, settings: &Settings) -> Result<(), Stop> {
-    let (out, memory) = results.text();
     let mut open = SmallVec::<[Open; 8]>::new();
-    open.extend(begin(out, stack, value, settings, 1)?);
+    open.extend(begin(results.text()?, stack, value, settings, 1)?);
     while let Some(Open { table, len, written }) = open.last_mut() {
         // A table may stand in another many times over.
-        if !memory.has_room_for_text(out.len()) {
-            return Stop::at("not enough memory");
-        }
+        let out = results.text()?;
         *written += 1;
         let next = match *len {
             Some(len) if *written > len => None,

@@ -44,11 +44,8 @@ fn pack(stack: &mut Stack, results: &mut Results) -> Result<(), Stop> {
 }
 
 fn put(results: &mut Results, stack: &mut Stack, value: Seen, depth: usize) -> Result<(), Stop> {
-    let (out, memory) = results.text();
     // A table may stand in another many times over.
-    if !memory.has_room_for_text(out.len()) {
-        return Stop::at("not enough memory");
-    }
+    let out = results.text()?;
     match value {
         Seen::String(bytes) => put_bytes(out, bytes),
         Seen::Boolean(b) => out.push(if b { 0xC3 } else { 0xC2 }),

@@ -321,7 +321,10 @@ impl Watch {
     }
     /// Why the script ended, if it did before its end.
     pub fn finish(&self) -> Option<End> {
-        *self.running.borrow_mut() = None;
+        // SCRIPT KILL may have answered OK after the last look.
+        if self.running.take().is_some_and(|running| running.is_killed()) {
+            self.end.set(Some(End::Killed));
+        }
         self.looks.set(0);
         self.may_move.set(false);
         self.end.take()
@@ -339,10 +342,17 @@ impl Watch {
     pub fn has_ended(&self) -> bool {
         self.end.get().is_some()
     }
+    /// Whether a client or the node has ended the script.
+    pub(super) fn is_killed(&self) -> bool {
+        let is_killed = self.running.borrow().as_ref().is_some_and(|r| r.is_killed() || r.is_stopped());
+        if is_killed {
+            self.end.set(Some(End::Killed));
+        }
+        is_killed
+    }
     /// A look, each 1000 instructions: whether the script is to end.
     pub fn is_to_end(&self) -> bool {
-        if self.running.borrow().as_ref().is_some_and(|r| r.is_killed() || r.is_stopped()) {
-            self.end.set(Some(End::Killed));
+        if self.is_killed() {
             return true;
         }
         super::pause::look();

@@ -7,8 +7,8 @@
 //! The function's results and errors are made after it has returned.
 #![allow(unsafe_code)]
 
+use super::control::Watch;
 use super::format::{format_g, number_of};
-use super::memory::Memory;
 use super::native::closure_of;
 use mlua::ffi::{self, lua_State, lua_upvalueindex};
 use mlua::{Function, IntoLua, LightUserData, Lua, Value};
@@ -320,7 +320,7 @@ pub struct Results {
     pub steps: Vec<Step>,
     /// The strings of the steps, one after the other.
     pub bytes: Vec<u8>,
-    memory: Rc<Memory>,
+    watch: Rc<Watch>,
 }
 
 impl Results {
@@ -328,15 +328,22 @@ impl Results {
     pub fn push(&mut self, step: Step) -> Result<(), Stop> {
         self.steps.push(step);
         let bytes = self.steps.len() * size_of::<Step>();
-        if bytes.is_multiple_of(KEPT_BYTES) && bytes > self.memory.room() {
+        if bytes.is_multiple_of(KEPT_BYTES) && bytes > self.watch.memory.room() {
             return Stop::at("not enough memory");
         }
         Ok(())
     }
 
-    /// For a function that writes a string piece by piece, and asks the memory as it goes.
-    pub fn text(&mut self) -> (&mut Vec<u8>, &Memory) {
-        (&mut self.bytes, &self.memory)
+    /// For a function that writes a string piece by piece. `Err`: it must stop, for lack of memory or since the script was killed.
+    #[inline]
+    pub fn text(&mut self) -> Result<&mut Vec<u8>, Stop> {
+        if !self.watch.memory.has_room_for_text(self.bytes.len()) {
+            return Stop::at("not enough memory");
+        }
+        if self.bytes.len() > KEPT_BYTES && self.watch.is_killed() {
+            return Stop::at("the script is to end");
+        }
+        Ok(&mut self.bytes)
     }
 
     pub fn push_string(&mut self, bytes: &[u8]) -> Result<(), Stop> {
@@ -374,8 +381,8 @@ pub type Run = fn(&mut Stack, &mut Results) -> Result<(), Stop>;
 type SharedResults = Rc<RefCell<Results>>;
 
 /// Prepares an interpreter for [`function`].
-pub fn attach(lua: &Lua, memory: Rc<Memory>) -> mlua::Result<()> {
-    lua.set_app_data(SharedResults::new(Results { steps: Vec::new(), bytes: Vec::new(), memory }.into()));
+pub fn attach(lua: &Lua, watch: Rc<Watch>) -> mlua::Result<()> {
+    lua.set_app_data(SharedResults::new(Results { steps: Vec::new(), bytes: Vec::new(), watch }.into()));
     pass(lua, false)
 }
 

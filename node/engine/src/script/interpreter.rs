@@ -49,7 +49,7 @@ pub struct Interpreter {
     compiled: BTreeMap<Sha, RegistryKey>,
     /// The functions of each library by their names.
     libraries: BTreeMap<String, (Arc<Library>, BTreeMap<String, RegistryKey>)>,
-    watch: Box<Watch>,
+    watch: Rc<Watch>,
 }
 
 /// A script or a function of an interpreter. It holds until that interpreter compiles, loads or drops another.
@@ -100,8 +100,8 @@ impl Interpreter {
 
     fn build(kind: Kind) -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
-        let watch = Box::<Watch>::default();
-        direct::attach(&lua, watch.memory.clone())?;
+        let watch = Rc::<Watch>::default();
+        direct::attach(&lua, watch.clone())?;
         let state = Rc::<State>::default();
         let server = Rc::<Server>::default();
         let tostring: Function = lua.globals().raw_get("tostring")?;

@@ -84,6 +84,12 @@ impl Memory {
         (MEMORY_MAX - self.lowered.get()).saturating_sub(self.used())
     }
 
+    /// The longest reply that a command of the script may have, beside its copy in the interpreter. 0: no limit.
+    #[inline]
+    pub fn reply_bytes_max(&self) -> usize {
+        if self.is_lowered() { (MEMORY_MAX - self.lowered.get()) / 2 } else { 0 }
+    }
+
     /// Whether there is room for a text that is being built beside the interpreter, and for its copy: in the interpreter, or in a reply.
     /// A long text takes the script off its worker.
     #[inline]
@@ -183,6 +189,26 @@ mod tests {
                 "local n = 0 for i = 1, 100 do n = n + #(redis.call('GET', 'long') .. i) end return n";
             assert_eq!(runner.eval(script), ":100000292\r\n");
         }
+    }
+
+    #[test]
+    fn generated_scripts_keep_no_more_than_their_part_of_the_share() {
+        let mut runner = runner_with_share(8 << 20);
+        runner.engine.scripts.follow_share(runner.engine.keyspace.query_share());
+        for script in 0..300 {
+            let orders = String::from_iter((0..1000).map(|at| format!("'order:{script}:{at}',")));
+            assert_eq!(runner.eval(&format!("return #{{{orders}}}")), ":1000\r\n");
+            assert!(runner.engine.scripts.idle_bytes() < 4 << 20, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_long_reply_to_a_script_is_refused_while_it_grows() {
+        let mut runner = runner_with_share(4 << 20);
+        let element = "x".repeat(1 << 20);
+        (0..10).for_each(|_| _ = runner.run(&format!("RPUSH list {element}")));
+        let script = "return redis.pcall('LRANGE', 'list', 0, -1).err";
+        assert!(runner.eval(script).contains("maxmemory-queries"), "{}", runner.eval(script));
     }
 
     #[test]

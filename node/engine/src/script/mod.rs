@@ -75,7 +75,11 @@ use control::Control;
 use interpreter::{Interpreter, Kind};
 use library::Libraries;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use storage::meter::Share;
+
+/// An interpreter for scripts is dropped only if it keeps more than this. Choice: the compiled scripts of a large job queue take less.
+const KEPT_BYTES: usize = 1 << 20;
 
 /// What all workers share of scripts.
 #[derive(Default, Debug)]
@@ -89,6 +93,8 @@ pub struct Scripts {
     pub(crate) left: std::sync::Mutex<Vec<crate::keys::watched::WatchedKey>>,
     /// Bytes in the interpreters of all threads, for scripts and for functions.
     vm_bytes: [AtomicI64; 2],
+    /// The interpreters for scripts may keep so much together. 0: no limit.
+    vm_bytes_max: AtomicUsize,
     /// Of scripts and of functions.
     json: [json_settings::NodeSettings; 2],
     clock: os::Clock,
@@ -106,6 +112,21 @@ impl Scripts {
     /// Bytes in the interpreters for functions.
     pub fn function_vm_bytes(&self) -> u64 {
         self.vm_bytes[1].load(Ordering::Relaxed).max(0) as u64
+    }
+    /// What stays between scripts and does not count for `maxmemory`: interpreters, and the texts that EVAL brought.
+    #[doc(hidden)]
+    pub fn idle_bytes(&self) -> usize {
+        (self.eval_vm_bytes() + self.function_vm_bytes()) as usize + self.cache.evaluated_bytes()
+    }
+    /// Gives the interpreters for scripts a quarter of the share, and the texts an eighth.
+    #[doc(hidden)]
+    pub fn follow_share(&self, share: &Share) {
+        self.vm_bytes_max.store(share.max() / 4, Ordering::Relaxed);
+        self.cache.limit_evaluated(share.max() / 8);
+    }
+    fn keeps_too_much(&self) -> bool {
+        let max = self.vm_bytes_max.load(Ordering::Relaxed);
+        max > 0 && self.eval_vm_bytes() > max as u64
     }
 }
 
@@ -148,6 +169,15 @@ struct Slot {
     seen: u64,
     /// Bytes as they were added up last: the most that it has had, until it has less than a quarter of that.
     bytes: i64,
+    /// It has run a script since [`LocalScripts::tidy`].
+    is_used: bool,
+}
+
+impl Slot {
+    fn drop_interpreter(&mut self, total: &AtomicI64) {
+        self.vm = None;
+        total.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
+    }
 }
 
 impl LocalScripts {
@@ -170,7 +200,18 @@ impl LocalScripts {
     #[doc(hidden)]
     pub fn end(&mut self, shared: &Scripts) {
         for (slot, total) in [&mut self.eval, &mut self.function].into_iter().zip(&shared.vm_bytes) {
-            total.fetch_sub(std::mem::take(slot).bytes, Ordering::Relaxed);
+            slot.drop_interpreter(total);
+        }
+    }
+
+    /// Drops the interpreter for scripts after SCRIPT FLUSH, or if it is idle and its memory is needed.
+    #[doc(hidden)]
+    pub fn tidy(&mut self, shared: &Scripts) {
+        let is_idle = !std::mem::take(&mut self.eval.is_used);
+        let flushes = shared.cache.flushes();
+        if std::mem::replace(&mut self.eval.seen, flushes) != flushes || is_idle && shared.keeps_too_much() {
+            self.eval.drop_interpreter(&shared.vm_bytes[0]);
+            self.known = Default::default();
         }
     }
 
@@ -229,7 +270,14 @@ impl LocalScripts {
         if bytes > slot.bytes || bytes < slot.bytes / 4 {
             total.fetch_add(bytes - slot.bytes, Ordering::Relaxed);
             slot.bytes = bytes;
+            if kind == Kind::Eval && bytes as usize > 2 * KEPT_BYTES && shared.keeps_too_much() {
+                if vm.lua().gc_collect().is_err() || vm.used_bytes() > KEPT_BYTES {
+                    return slot.drop_interpreter(total);
+                }
+                slot.bytes = vm.used_bytes() as i64;
+                total.fetch_add(slot.bytes - bytes, Ordering::Relaxed);
+            }
         }
-        slot.vm = Some(vm);
+        (slot.vm, slot.is_used) = (Some(vm), true);
     }
 }

@@ -174,7 +174,7 @@ impl Server {
         // SAFETY: `during` has not returned, and nobody else has it.
         let served = unsafe { (*serve.as_ptr())(what, args, out) };
         self.serve.set(Some(serve));
-        self.longest.update(|longest| longest.max(out.len()));
+        self.longest.update(|longest| longest.max(out.capacity()));
         Some(served)
     }
 }

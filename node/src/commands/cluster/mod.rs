@@ -94,6 +94,7 @@ pub static COMMANDS: &[Command] = &[Command {
                     Arg::string("parameter").token("UNSET").multiple(),
                 ],
             )],
+            is_secret: Some(proto::secrets::cluster_config),
             ..CHANGE
         },
         Command {

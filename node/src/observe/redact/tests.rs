@@ -55,8 +55,12 @@ fn no_password_of_a_directive_or_an_option_is_shown() {
     let names: Vec<&str> = DIRECTIVES.iter().map(|directive| directive.name).filter(is_password).collect();
     assert!(names.contains(&"mirror-auth"), "{names:?}");
     let set = names.iter().chain(&["requirepas"]).map(|name| format!("config set port 1 {name} "));
-    let others =
-        ["sentinel set m quorum 2 AUTH-PASS ", "sentinel config set sentinel-pass ", "acl setuser u >"];
+    let others = [
+        "cluster config set region-password ",
+        "sentinel set m quorum 2 AUTH-PASS ",
+        "sentinel config set sentinel-pass ",
+        "acl setuser u >",
+    ];
     for line in set.chain(others.map(String::from)) {
         assert!(!shows_mark(&words(&(line.clone() + MARK))), "{line}");
     }
