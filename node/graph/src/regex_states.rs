@@ -76,10 +76,9 @@ mod tests {
 
     #[test]
     fn a_long_text_shows_whether_the_cache_helps() {
-        let digit = |n: u64| {
-            b"0123456789abcdef"[(n.wrapping_mul(n).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 60) as usize]
-        };
-        let text = Vec::from_iter((0..300_000).map(digit));
+        let next = |n: &u64| Some(n.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+        let digits = std::iter::successors(Some(1), next).map(|n| b"0123456789abcdef"[(n >> 60) as usize]);
+        let text = Vec::from_iter(digits.take(300_000));
         assert_eq!(byte_ns_in(r".*[0-7]\d+x", true, &text), 0);
         assert!(byte_ns_in(".*[0-7].{14}x", true, &text) > 500);
     }

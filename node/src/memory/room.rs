@@ -66,7 +66,7 @@ pub(crate) fn look_for<E: Env>(shared: &Shared<E>, bytes: u64, now: Mono) {
 
 /// Only the reserve is left.
 pub(crate) fn is_short<E: Env>(shared: &Shared<E>) -> bool {
-    shared.room.free.load(Relaxed) < reserve_bytes(shared.room.limit.load(Relaxed)) * 3 / 4
+    shared.room.free.load(Relaxed) < reserve_bytes(shared.room.limit.load(Relaxed)) * 2 / 3
 }
 
 /// Whether a request may take `bytes` of `free` without a claim.
@@ -88,9 +88,9 @@ fn measure<E: Env>(shared: &Shared<E>, low_bytes: u64) -> Option<u64> {
 fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
     let room = &shared.room;
     room.free.store(free, Relaxed);
-    let growing_max = (free.saturating_sub(RESERVE_BYTES) / 2).max(PART_BYTES_MIN.min(free / 2));
+    let unclaimed = room.uploads.note_free(free, reserve_bytes(room.limit.load(Relaxed)) / 3);
+    let growing_max = (unclaimed.saturating_sub(RESERVE_BYTES) / 2).max(PART_BYTES_MIN.min(unclaimed / 2));
     room.replies.set_max(growing_max.try_into().unwrap_or(usize::MAX));
-    room.uploads.note_free(free, reserve_bytes(room.limit.load(Relaxed)) / 2);
     room.next_look.store(if free < NEAR_BYTES { (now + BETWEEN_LOOKS).0 } else { u64::MAX }, Relaxed);
     let beside_keys = room.limit.load(Relaxed).saturating_sub(shared.settings().engine.maxmemory);
     let needs_holes = free < (beside_keys / 2).max(2 * RESERVE_BYTES)

@@ -22,7 +22,7 @@ pub(crate) struct Uploads(Mutex<State>);
 struct State {
     /// Free memory that nobody has claimed since it was measured.
     room: u64,
-    /// What the leader must leave of it. The others leave half as much again.
+    /// What the leader must leave of it. The others leave twice as much.
     reserve: u64,
     /// Claimed, and not read yet.
     promised: u64,
@@ -54,10 +54,11 @@ pub(crate) enum Admission {
 }
 
 impl Uploads {
-    /// The free memory has just been measured.
-    pub fn note_free(&self, free: u64, reserve: u64) {
+    /// The free memory has just been measured. Returns what the claims leave of it.
+    pub fn note_free(&self, free: u64, reserve: u64) -> u64 {
         let mut state = self.lock();
         (state.room, state.reserve) = (free.saturating_sub(state.promised), reserve);
+        state.room
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -90,7 +91,7 @@ impl Upload {
         let (client, more) = (self.client, bytes.saturating_sub(self.promised));
         let mut state = self.uploads.lock();
         let is_next = state.waiting.front().is_none_or(|(id, _)| *id == client);
-        let fits_beside_others = is_next && more + state.reserve * 3 / 2 <= state.room;
+        let fits_beside_others = is_next && more + 2 * state.reserve <= state.room;
         if is_next && !fits_beside_others {
             state.leader.get_or_insert(client);
         }
@@ -156,19 +157,19 @@ mod tests {
 
     #[test]
     fn requests_wait_in_their_order_for_what_others_have_announced() {
-        let (uploads, [mut first, mut second, mut third, mut small]) = clients(35);
+        let (uploads, [mut first, mut second, mut third, mut small]) = clients(40);
         assert_eq!([claim(&mut first, 20, 0), claim(&mut second, 20, 0)], [Granted, NoRoom]);
         assert_eq!([claim(&mut third, 20, 0), claim(&mut small, 1, 0)], [Queued, Queued]);
-        uploads.note_free(35 * MB, 10 * MB);
+        assert_eq!(uploads.note_free(40 * MB, 10 * MB), 20 * MB);
         assert_eq!(claim(&mut second, 20, 60), NoRoom);
         drop(first);
-        uploads.note_free(35 * MB, 10 * MB);
+        uploads.note_free(40 * MB, 10 * MB);
         assert_eq!([claim(&mut small, 1, 60), claim(&mut second, 20, 60)], [Queued, Granted]);
     }
 
     #[test]
     fn half_read_requests_do_not_wait_for_each_other() {
-        let (uploads, [mut first, mut second]) = clients(25);
+        let (uploads, [mut first, mut second]) = clients(30);
         for upload in [&mut first, &mut second] {
             assert_eq!(claim(upload, 5, 0), Granted);
             upload.note_read(5 * MB);

@@ -234,18 +234,18 @@ fn a_profile_counts_what_each_part_passes_on() {
 
 #[test]
 fn a_profile_has_the_shape_of_redis_8() {
-    let reply = flat(&runner().run("FT.PROFILE i AGGREGATE QUERY 'world|there' VERBATIM"));
-    let word = |word| {
+    let reply = flat(&runner().run("FT.PROFILE i AGGREGATE QUERY 'hello|world' VERBATIM"));
+    let word = |word, count| {
         format!(
-            "+Type +TEXT +Term +{word} +Time 0 +Number of reading operations :1 +Estimated number of matches :1"
+            "+Type +TEXT +Term +{word} +Time 0 +Number of reading operations :{count} +Estimated number of matches :{count}"
         )
     };
     let expected = format!(
         ":1 +Shards +Total profile time 0 +Parsing time 0 +Pipeline creation time 0 +Warning +None +Iterators profile \
          +Type +UNION +Query type +UNION +Time 0 +Number of reading operations :2 +Child iterators {} {} \
          +Result processors profile +Type +Index +Time 0 +Results processed :2 +Coordinator",
-        word("world"),
-        word("there")
+        word("hello", 2),
+        word("world", 1)
     );
     assert_eq!(reply, expected);
 }
