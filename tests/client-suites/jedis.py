@@ -52,7 +52,8 @@ def run_tests(launcher: str, names: Collection[str] | None) -> Results:
         endpoint = {"password": PASSWORD, "tls": False, "endpoints": [f"redis://localhost:{PORT}"]}
         endpoints = Path(scratch, "endpoints.json")
         endpoints.write_text(json.dumps({"standalone0": endpoint, "modules-docker": endpoint}))
-        path = [f"{launcher}/*", os.environ["JEDIS_CLASSPATH"]]
+        # The launcher brings an old Hamcrest, so it comes last.
+        path = [os.environ["JEDIS_CLASSPATH"], f"{launcher}/*"]
         return junit.run_tests(path, classes, [], {"REDIS_ENDPOINTS_CONFIG_PATH": str(endpoints)})
 
 
