@@ -86,7 +86,7 @@ fn a_large_string_is_in_memory_once_while_it_is_written_and_read() {
 }
 
 #[test]
-fn a_command_that_has_not_come_whole_counts() {
+fn a_command_that_has_not_come_whole_is_shown_and_costs_others_no_write() {
     let server = Server::start(&["--save", "", "--maxmemory", "8mb"]);
     let mut client = server.client();
     let before = number(&mut client, "used_memory");
@@ -96,10 +96,9 @@ fn a_command_that_has_not_come_whole_counts() {
     tests::wait_for("the input to count", || {
         (number(&mut client, "used_memory") > before + 8_800_000).then_some(())
     });
-    let refusal = client.call("SET a 1");
-    assert!(refusal.is_error(), "{refusal:?}");
+    client.ok("SET a 1");
     drop(slow);
-    tests::wait_for("room", || (!client.call("SET a 1").is_error()).then_some(()));
+    tests::eventually("it is gone", || number(&mut client, "used_memory") < before + 1_000_000);
 }
 
 #[test]
