@@ -14,6 +14,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A leader always gets so much for its request. Choice: with it a client can still delete many keys.
 const SMALL_BYTES: u64 = 1 << 20;
 
+/// A request must bring so much in [`PATIENCE`] to keep its claim. Choice: a slow mobile network brings more.
+const PROGRESS_BYTES_MIN: u64 = 32 << 10;
+
 /// The long requests of a node that are being read.
 #[derive(Default)]
 pub(crate) struct Uploads(Mutex<State>);
@@ -41,6 +44,8 @@ pub(crate) struct Upload {
     is_waiting: bool,
     /// Since when it leads, and has nobody to wait for.
     stuck_since: Option<Mono>,
+    /// Since when it is watched, and what has been read meanwhile.
+    progress: Option<(Mono, u64)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +82,15 @@ impl State {
 
 impl Upload {
     pub fn new(uploads: Arc<Uploads>, client: u64) -> Upload {
-        Upload { uploads, client, promised: 0, granted: 0, is_waiting: false, stuck_since: None }
+        Upload {
+            uploads,
+            client,
+            promised: 0,
+            granted: 0,
+            is_waiting: false,
+            stuck_since: None,
+            progress: None,
+        }
     }
     pub fn is_waiting(&self) -> bool {
         self.is_waiting
@@ -121,8 +134,24 @@ impl Upload {
         }
     }
 
+    /// Whether its client sends so little that others should have the memory.
+    pub fn is_stalled(&mut self, now: Mono) -> bool {
+        if self.is_waiting {
+            self.progress = None;
+            return false;
+        }
+        let (since, read) = *self.progress.get_or_insert((now, 0));
+        if read >= PROGRESS_BYTES_MIN {
+            self.progress = Some((now, 0));
+        }
+        read < PROGRESS_BYTES_MIN && now.since(since) >= PATIENCE
+    }
+
     /// These bytes have been read, so the next measurement has them.
     pub fn note_read(&mut self, bytes: u64) {
+        if let Some((_, read)) = &mut self.progress {
+            *read += bytes;
+        }
         let bytes = bytes.min(self.promised);
         self.promised -= bytes;
         self.uploads.lock().promised -= bytes;
@@ -180,6 +209,17 @@ mod tests {
         drop(first);
         uploads.note_free(20 * MB, 10 * MB);
         assert_eq!(claim(&mut second, 2, 0), Granted);
+    }
+
+    #[test]
+    fn a_client_that_trickles_keeps_no_claim() {
+        let (_, [mut upload]) = clients(40);
+        assert_eq!(claim(&mut upload, 20, 0), Granted);
+        let stalled = [(0, 0), (1, 100_000), (2, 100)].map(|(second, bytes)| {
+            upload.note_read(bytes);
+            upload.is_stalled(Mono(0) + Duration::from_secs(second))
+        });
+        assert_eq!(stalled, [false, false, true]);
     }
 
     #[test]

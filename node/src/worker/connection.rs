@@ -635,15 +635,20 @@ impl<E: Env> Connection<E> {
 
     /// The rest of a long argument, or one read. A buffer that grows is copied, so its bytes count too.
     fn bytes_to_claim(&self) -> usize {
+        /// What parsing, locking and running take for one argument. Measured with EXISTS of two million keys.
+        const ARGUMENT_BYTES: usize = 48;
+        const FEW_ARGUMENTS: usize = 4096;
         let (len, capacity) = (self.input.borrow().len(), self.input.borrow().capacity());
         let bytes = self.long_argument_end().filter(|end| *end > len).map_or(OWN_READ_BYTES, |end| end - len);
-        if len + bytes > capacity && len > OWN_READ_BYTES { len + bytes } else { bytes }
+        let copied = if len + bytes > capacity && len > OWN_READ_BYTES { len } else { 0 };
+        let arguments = announced_arguments(&self.input.borrow());
+        bytes + copied + if arguments > FEW_ARGUMENTS { arguments * ARGUMENT_BYTES } else { 0 }
     }
     /// It does not read, since memory is short. Background work wakes it.
     pub(super) fn waits_for_memory(&self) -> bool {
         self.is_read_deferred.get() || self.upload.borrow().as_ref().is_some_and(|upload| upload.is_waiting())
     }
-    /// Its request is complete, or its client has stopped sending.
+    /// Its request is complete.
     pub(super) fn end_upload(&self) {
         self.upload.take();
     }
@@ -1093,6 +1098,13 @@ fn turn_bytes(argument_bytes: usize) -> usize {
         true => (argument_bytes * ARGUMENTS).clamp(READ_BYTES, WIDE_READ_BYTES),
         false => READ_BYTES,
     }
+}
+
+/// Of the command with which the input begins. 0: it says no number.
+fn announced_arguments(input: &[u8]) -> usize {
+    let Some(rest) = input.strip_prefix(b"*") else { return 0 };
+    let digits = rest.iter().take(10).take_while(|byte| byte.is_ascii_digit());
+    digits.fold(0, |count, digit| count * 10 + usize::from(digit - b'0'))
 }
 
 /// Makes room for `end` bytes. If there was none, for `rest` more.

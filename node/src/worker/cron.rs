@@ -24,9 +24,6 @@ use std::time::Duration;
 /// Keys that are removed in one round, since their time has come, before the next begins.
 const EXPIRED_PER_ROUND_MAX: usize = 20_000;
 
-/// A client that sends nothing for so long leaves the memory that it has announced to others. It claims it again when it goes on.
-const CLAIM_IDLE_MAX: Duration = Duration::from_secs(1);
-
 /// F10. An EXEC that has come runs, however long it has to wait. It may still stand in the socket if this worker was busy, and long
 /// values may be on their way. So a hold ends only when nothing has come or left between two looks.
 fn has_abandoned_hold<E: Env>(connection: &Connection<E>, now: Mono) -> bool {
@@ -144,12 +141,10 @@ impl<E: Env> Worker<E> {
                 // The script that it waits for may have become slow (F13).
                 connection.unpark();
             }
+            connection.upload.borrow_mut().take_if(|upload| upload.is_stalled(now.mono));
             if connection.waits_for_memory() {
                 connection.traffic_look.set((connection.client.traffic(), now.mono));
                 connection.retry_reading();
-            } else if connection.upload.borrow().is_some() && silence(&connection, now.mono) >= CLAIM_IDLE_MAX
-            {
-                connection.end_upload();
             }
             self.check_output(&connection, settings, now);
             // What a replica has not got stands in the feed, and its link counts it.

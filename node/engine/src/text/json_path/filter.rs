@@ -138,7 +138,12 @@ impl Filter {
                 matches(search, here, left, right, *comparison == Comparison::MatchesWhole)
             }
             Filter::Compare(comparison, left, right) => {
-                let (left, mut right) = (left.find(search, here), right.find(search, here));
+                let (mut left, mut right) = (left.find(search, here), right.find(search, here));
+                // Of several values the first decides. Append-only files hold commands that were run by this rule.
+                if *comparison != Comparison::In {
+                    left.truncate(1);
+                    right.truncate(1);
+                }
                 if let (Comparison::In, [one]) = (comparison, &right[..]) {
                     right = match one.view() {
                         View::Array(members) => search.each(members).map(Operand::Item).collect(),
@@ -152,7 +157,7 @@ impl Filter {
                     Comparison::AtLeast => order.is_ge(),
                     _ => order.is_eq(),
                 };
-                // As in Redis 8.8, one of several values is enough. What is not there equals nothing.
+                // What is not there equals nothing.
                 let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (*left, *right)));
                 let mut pairs = pairs.take_while(|_| search.budget.has_time(MEMBER_NS));
                 let is_any =
@@ -170,22 +175,27 @@ fn matches<'a>(
     right: &'a Term,
     is_whole: bool,
 ) -> bool {
-    let Some(View::String(by)) = single(&right.find(search, here)).map(Item::view) else { return false };
+    let first = |term: &'a Term| term.find(search, here).first().map(|operand| operand.view());
+    let (Some(View::String(text)), Some(View::String(by))) = (first(left), first(right)) else {
+        return false;
+    };
     let pattern = |is_kept| {
         let source = std::str::from_utf8(by).ok()?;
-        let whole = is_whole.then(|| format!("^(?:{source})$"));
-        CostlyRegex::new(whole.as_deref().unwrap_or(source), true, is_kept, search.budget)
-    };
-    left.find(search, here).iter().any(|operand| {
-        let View::String(text) = operand.view() else { return false };
-        let is_match = |pattern: &Option<CostlyRegex>| {
-            pattern.as_ref().is_some_and(|pattern| pattern.is_match(text, search.budget))
-        };
-        match right {
-            Term::Value(_, known) => is_match(known.get_or_init(|| pattern(true))),
-            _ => is_match(&pattern(false)),
+        // By itself first, because `a)|(b` would be valid inside brackets.
+        let plain = CostlyRegex::new(source, true, is_kept && !is_whole, search.budget)?;
+        if is_whole {
+            CostlyRegex::new(&format!("^(?:{source})$"), true, is_kept, search.budget)
+        } else {
+            Some(plain)
         }
-    })
+    };
+    let is_match = |pattern: &Option<CostlyRegex>| {
+        pattern.as_ref().is_some_and(|pattern| pattern.is_match(text, search.budget))
+    };
+    match right {
+        Term::Value(_, known) => is_match(known.get_or_init(|| pattern(true))),
+        _ => is_match(&pattern(false)),
+    }
 }
 
 /// `None`: one is neither above nor below the other, or the budget has ended.
