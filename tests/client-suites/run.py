@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The tests of go-redis, Jedis, Predis, redis-rb and Redisson's search, as their authors wrote them. Each reaches Shoal in some of these ways:
+"""The tests of go-redis, Jedis, Predis, redis-rb and Redisson's search, as their authors wrote them.
+
+Each reaches Shoal in some of these ways:
 
     server           one server
     router           the router of three shards

@@ -161,8 +161,8 @@ def clients_take_no_keys(seconds: int) -> None:
         for part in range(60):
             cache.call("RPUSH", "list", *(f"{part}:{at}:{VALUE[:1000]}" for at in range(1000)))
         write(cache, SMALL_LIMIT)
-        cache.call("DEL", *cache.call("KEYS", "key:*")[:200])
-        keys = cache.call("DBSIZE")
+        cache.call("EVAL", "return redis.call('DEL', unpack(redis.call('KEYS', 'key:*'), 1, 200))", 0)
+        evicted = cache.info("evicted_keys")
         loads: dict[str, list[Iterator[bytes]]] = {
             "replies of 60 MB": [itertools.repeat(encode(["LRANGE", "list", 0, -1]))] * 2,
             "replies of 4 MB": [itertools.repeat(encode(["LRANGE", "list", 0, 3999]))] * 4,
@@ -175,7 +175,7 @@ def clients_take_no_keys(seconds: int) -> None:
             counts = {name: [pool.submit(send_again_and_again, cache, one, until) for one in loads[name]] for name in loads}
         check(cache.is_running(), f"the cache has exited with {cache.process.poll()}")
         done = {name: sum(count.result() for count in counts[name]) for name in counts}
-        check(cache.call("DBSIZE") == keys, f"{keys - cache.call('DBSIZE')} keys were evicted")
+        check(cache.info("evicted_keys") == evicted, f"evicted_keys went from {evicted} to {cache.info('evicted_keys')}")
         check(all(count for name, count in done.items() if name != "replies of 60 MB"), f"a load had no turn: {done}")
         print(f"ok: at most {peak_bytes(cache) // MIB} of {SMALL_LIMIT // MIB} MiB were resident, with {done}")
 

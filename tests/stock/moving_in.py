@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """What Redis 8.8, Redis 8.10 and Valkey 9.1 write while an operator reshards them arrives whole: at replicas, and by their files.
 
-Each peer forms a cluster of two nodes with an append-only file, and a Shoal replicates each node. Slots move atomically and key by
-key. Shoal also starts with each directive that the peer shows, and with a rule about each of its commands.
+Each peer forms a cluster of two nodes with an append-only file, and a Shoal replicates each node. Slots move atomically and
+key by key. Shoal also starts with each directive that the peer shows, and with a rule about each of its commands.
 
 usage: moving_in.py
 """
@@ -166,7 +166,9 @@ def configure(command: Sequence[Word]) -> int:
         words, names = strings(client.call("CONFIG", "GET", "*")), strings(client.call("COMMAND", "LIST"))
     directives = {name: value for name, value in zip(words[::2], words[1::2], strict=True) if name not in NOT_COPIED}
     rules = [f"-{name}" for name in names if name.partition("|")[0] not in ("module", "sentinel")]
-    options = [word for name, value in directives.items() for word in (f"--{name}", *(value.split(" ") if value[-1:].isdigit() else [value]))]
+    options: list[str] = []
+    for name, value in directives.items():
+        options += [f"--{name}", *(value.split(" ") if value[-1:].isdigit() else [value])]
     with Server(SERVER, *options, "--user", "app", "on", "+@all", *rules):
         return len(directives) + len(rules)
 
