@@ -111,7 +111,7 @@ fn lost_bytes<E: Env>(shared: &Shared<E>) -> u64 {
     super::queries::renew(shared);
     let of_clients =
         keyspace.query_share().used() + shared.clients.upload_bytes() + shared.room.replies.claimed();
-    let passing = shared.feed.surplus_bytes() + of_clients as u64;
+    let passing = shared.feed.surplus_bytes() + shared.room.uploads.running_bytes() + of_clients as u64;
     let available = keyspace.used_bytes() + usage::counted(shared) + passing + free;
     (shared.settings().engine.maxmemory + reserve_bytes(limit)).saturating_sub(available)
 }

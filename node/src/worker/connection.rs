@@ -12,7 +12,7 @@ use crate::client::message::Message;
 use crate::client::pubsub::Subscriptions;
 use crate::client::registry::{Client, Door, UNCLAIMED_INPUT_BYTES};
 use crate::env::Env;
-use crate::memory::uploads::Upload;
+use crate::memory::uploads::{ARGUMENT_BYTES, RunningRequest, Upload};
 use crate::peer::compression::Decompressor;
 use crate::route::answer::Routed;
 use crate::shared::held_replies::Released;
@@ -146,6 +146,8 @@ pub struct Connection<E: Env> {
     aside_bytes: Cell<usize>,
     /// The memory of the long request that is on its way.
     pub(super) upload: RefCell<Option<Box<Upload>>>,
+    /// That of its command on the side thread.
+    pub(super) running: Cell<Option<RunningRequest>>,
     /// It reads nothing behind a command that waits, since memory is short.
     is_read_deferred: Cell<bool>,
     /// How far `input` was parsed.
@@ -232,6 +234,7 @@ impl<E: Env> Connection<E> {
             aside: RefCell::default(),
             aside_bytes: Cell::new(0),
             upload: RefCell::default(),
+            running: Cell::new(None),
             is_read_deferred: Cell::new(false),
             partial: RefCell::default(),
             has_deferred: Cell::new(false),
@@ -635,8 +638,6 @@ impl<E: Env> Connection<E> {
 
     /// The rest of a long argument, or one read. A buffer that grows is copied, so its bytes count too.
     fn bytes_to_claim(&self) -> usize {
-        /// What parsing, locking and running take for one argument. Measured with EXISTS of two million keys.
-        const ARGUMENT_BYTES: usize = 48;
         const FEW_ARGUMENTS: usize = 4096;
         let (len, capacity) = (self.input.borrow().len(), self.input.borrow().capacity());
         let bytes = self.long_argument_end().filter(|end| *end > len).map_or(OWN_READ_BYTES, |end| end - len);

@@ -126,6 +126,7 @@ impl<E: Env> Worker<E> {
             return crate::observe::monitor::end_monitoring(&self.shared, done.client);
         };
         connection.is_long_command.set(false);
+        connection.running.set(None);
         let mut session = connection.session.borrow_mut();
         done.session.hand_over(&mut session);
         if connection.phase() != Phase::Waiting {

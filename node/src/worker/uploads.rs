@@ -2,9 +2,10 @@
 
 use super::Worker;
 use super::connection::{Connection, Phase};
+use crate::client::registry::UNCLAIMED_INPUT_BYTES;
 use crate::env::Env;
 use crate::memory::room;
-use crate::memory::uploads::{Admission, Upload};
+use crate::memory::uploads::{ARGUMENT_BYTES, Admission, RunningRequest, Upload};
 use crate::shared::tallies::Tally;
 use engine::execute::session::Face;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,6 +45,14 @@ impl<E: Env> Worker<E> {
                 self.refuse_input(connection, bytes);
                 Poll::Ready(false)
             }
+        }
+    }
+
+    /// A request leaves for the side thread. No key is to be evicted for its memory.
+    pub(super) fn count_running(&self, connection: &Connection<E>, bytes: usize, arguments: usize) {
+        let bytes = bytes + arguments * ARGUMENT_BYTES;
+        if bytes > UNCLAIMED_INPUT_BYTES {
+            connection.running.set(Some(RunningRequest::new(self.shared.room.uploads.clone(), bytes as u64)));
         }
     }
 
