@@ -2,9 +2,11 @@
 """A full primary stays within a real memory limit while all that `maxmemory` does not count grows at once.
 
 That is a replica that hangs, snapshots, large queries, and clients and subscribers that do not read. A full cache also outlives
-values that become larger, and large replies, uploads and generated scripts at once. It needs the right to make a control group.
+values that become larger. It needs the right to make a control group.
 
-usage: full_container.py [--runs N] [--seconds N]     With these, only the last of the loads runs.
+usage: full_container.py [--runs N [--seconds N]]
+
+With --runs, a full cache gets large replies, uploads and generated scripts at once instead, and must evict no key.
 """
 
 import argparse
@@ -182,14 +184,14 @@ def clients_take_no_keys(seconds: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--runs", type=int)
-    parser.add_argument("--seconds", type=int)
+    parser.add_argument("--runs", type=int, default=0)
+    parser.add_argument("--seconds", type=int, default=5)
     arguments = parser.parse_args()
-    if not (arguments.runs or arguments.seconds):
+    if not arguments.runs:
         all_loads_at_once()
         values_become_larger()
-    for _ in range(arguments.runs or (1 if arguments.seconds else 20)):
-        clients_take_no_keys(arguments.seconds or 5)
+    for _ in range(arguments.runs):
+        clients_take_no_keys(arguments.seconds)
 
 
 main()
