@@ -95,6 +95,9 @@ impl<E: Env> Shared<E> {
     pub fn apply_config(&self) {
         let settings = self.settings();
         self.renew_title();
+        if settings.engine.maxmemory > 0 {
+            self.room.limit.store(limit_bytes(&self.env), Ordering::Relaxed);
+        }
         crate::memory::usage::renew(self);
         crate::shared::invalidate::trim(self);
         crate::replica::recount(self);

@@ -1,7 +1,7 @@
 //! A client that does one thing after the other.
 
 use crate::{DEADLINE, LONG_DEADLINE};
-use proto::resp::{decode, encode_command};
+use proto::resp::{ReplyEnd, decode, encode_command};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 
@@ -50,15 +50,15 @@ impl Client {
 
     /// The next reply.
     pub fn receive(&mut self) -> io::Result<Value> {
-        loop {
-            match decode(&self.input).map_err(|e| io::Error::other(e.0))? {
-                Some((value, used)) => {
-                    self.input.drain(..used);
-                    return Ok(value);
-                }
-                None => self.read_more()?,
-            }
+        // Decoding after each read would take minutes for a reply of 100 MB.
+        let mut end = ReplyEnd::default();
+        while end.find(&self.input).map_err(|e| io::Error::other(e.0))?.is_none() {
+            self.read_more()?;
         }
+        let decoded = decode(&self.input).map_err(|e| io::Error::other(e.0))?;
+        let (value, used) = decoded.expect("the reply has ended");
+        self.input.drain(..used);
+        Ok(value)
     }
 
     fn read_more(&mut self) -> io::Result<()> {
