@@ -84,3 +84,23 @@ fn a_log_of_shoal_opens_with_a_write_that_fails() {
     server.restart(&["--appendonly", "yes"]);
     assert_eq!([server.run("GET s"), server.info("unexpected_error_replies")], ["text", "1"]);
 }
+
+#[test]
+fn a_json_write_on_which_versions_disagree_is_not_guessed() {
+    let document = br#"JSON.SET doc $ [{"t":[1,2]},{"t":[2]},{"t":[3]}]"#;
+    assert_eq!(loaded(&[document, b"JSON.DEL doc $[?(@.t[0]>1)]"]).run("JSON.GET doc"), r#"[{"t":[1,2]}]"#);
+    let mut server = with_log(&[document, b"JSON.DEL doc $[?(@.t[*]==2)]"]);
+    let (status, log) = server.restart_to_fail(&["--appendonly", "yes"]);
+    assert!(!status.success() && log.contains("on the key 'doc'") && log.contains("disagree"), "{log}");
+    server.restart(&["--appendonly", "yes", "--rdb-skip-unknown", "yes"]);
+    assert_eq!([server.run("JSON.ARRLEN doc"), server.info("unexpected_error_replies")], ["2", "1"]);
+}
+
+#[test]
+fn shoal_may_append_such_a_write_to_the_log_of_another_server() {
+    let mut server = loaded(&[b"JSON.SET doc $ [1,2,3]"]);
+    assert_eq!(server.run("JSON.DEL doc $[0,0,1]"), "2");
+    server.shut_down("NOSAVE");
+    server.restart(&["--appendonly", "yes"]);
+    assert_eq!([server.run("JSON.GET doc"), server.info("unexpected_error_replies")], ["[3]", "0"]);
+}

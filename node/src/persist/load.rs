@@ -662,8 +662,7 @@ fn load_log<E: Env>(shared: &Arc<Shared<E>>, files: &LogFiles) -> Result<Loaded,
             Part::Units(units) => {
                 units.iter().for_each(|_| delay(shared));
                 applier.read_ahead(units);
-                // A write of Shoal's own log has failed in its earlier life too, as at a replica that skips such writes.
-                applier.stop_at_failed_writes(!settings.is_unknown_skipped && !keys.into.is_own_base());
+                applier.set_foreign(!keys.into.is_own_base());
                 applier.apply_units(units).map_err(|error| with_remedy(error, &applier))?;
                 keys.make_room();
             }

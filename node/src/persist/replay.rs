@@ -18,6 +18,7 @@ use super::thread_pool::ThreadPool;
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::shared::Shared;
+use engine::keys::origin::Origin;
 use engine::{Local, Session};
 use host::Failures;
 use parse::Parser;
@@ -94,6 +95,7 @@ pub struct Applier<E: Env> {
     /// The link whose stream this is. Nothing is carried out once that has ended.
     link: Option<u64>,
     ends_at_failures: bool,
+    is_foreign: bool,
     side_threads: SideThreads,
     pool: ThreadPool,
     /// So many of the next stretches do not run in lanes.
@@ -112,6 +114,7 @@ impl<E: Env> Applier<E> {
             errors: Failures::new(&shared),
             link: None,
             ends_at_failures: false,
+            is_foreign: false,
             side_threads: SideThreads::new(),
             pool: ThreadPool::default(),
             passed_stretches: 0,
@@ -128,9 +131,19 @@ impl<E: Env> Applier<E> {
         Applier { ends_at_failures: true, ..self }
     }
 
-    /// The same for [`Applier::apply_units`].
-    pub(super) fn stop_at_failed_writes(&mut self, stops: bool) {
+    /// Another server than Shoal may have written what follows.
+    pub(crate) fn set_foreign(&mut self, is_foreign: bool) {
+        self.is_foreign = is_foreign;
+    }
+
+    /// Says whether a write that fails ends the replay.
+    fn stop_at_failed_writes(&mut self, stops: bool) {
         self.errors.is_copy = stops;
+        self.shared.persist.origin.set(match (self.is_foreign, stops) {
+            (false, _) => Origin::Shoal,
+            (true, true) => Origin::OtherServer,
+            (true, false) => Origin::OtherServerWithSkipping,
+        });
     }
 
     /// The database that is selected.
@@ -163,7 +176,7 @@ impl<E: Env> Applier<E> {
         self.buffer.extend_from_slice(bytes);
         let buffer = std::mem::take(&mut self.buffer);
         let (plans, parsed) = self.plan(&buffer, bytes.len());
-        self.errors.is_copy = self.ends_at_failures && is_copy(&self.shared.settings());
+        self.stop_at_failed_writes(self.ends_at_failures && is_copy(&self.shared.settings()));
         for (why, is_transaction) in self.parser.unknown.drain(..) {
             report_unknown(&mut self.errors, &why, is_transaction);
         }
@@ -185,9 +198,10 @@ impl<E: Env> Applier<E> {
     /// Applies units of the append-only file in order, whose keys are looked up together.
     pub fn apply_units(&mut self, units: &Units<'_>) -> Result<(), ApplyError> {
         let (len, len_min) = (units.iter().size_hint().0, self.shared.env.scale().of(PART_UNITS_MIN));
-        let division = self.division();
+        let (division, skips_unknown) = (self.division(), self.shared.settings().is_unknown_skipped);
+        // A write of Shoal's own log has failed in its earlier life too, as at a replica that skips such writes.
+        self.stop_at_failed_writes(self.is_foreign && !skips_unknown);
         let Applier { shared, pool, errors, .. } = self;
-        let skips_unknown = shared.settings().is_unknown_skipped;
         let part_len = len.div_ceil(shared.inboxes.len()).max(len_min);
         let plan_part = |_, start: &usize| {
             let mut plan = Plan::with_capacity(part_len.min(len));

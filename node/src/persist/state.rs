@@ -145,6 +145,8 @@ pub struct PersistHandle<S> {
     pub delayed_syncs: AtomicU64,
     /// Why nothing was loaded at the start: `cold-dir` lacks values of the append-only file. Only a replica may go on.
     pub lacking: OnceLock<String>,
+    /// Of the commands that were last replayed.
+    pub(crate) origin: engine::keys::origin::SharedOrigin,
     /// Held by the snapshot in progress.
     pub(super) snapshots: tokio::sync::Mutex<()>,
     active: Mutex<Option<Arc<Snapshot>>>,
@@ -175,6 +177,7 @@ impl<S> PersistHandle<S> {
                 longest_sync_us: AtomicU64::new(0),
                 delayed_syncs: AtomicU64::new(0),
                 lacking: OnceLock::new(),
+                origin: Default::default(),
                 snapshots: Default::default(),
                 active: Mutex::default(),
             },

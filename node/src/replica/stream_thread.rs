@@ -67,6 +67,9 @@ async fn run<E: Env>(shared: Arc<Shared<E>>) {
         match order {
             Order::Begin { link, db } => {
                 let next = applier.insert(Applier::of_link(shared.clone(), link).ending_at_failures());
+                next.set_foreign(
+                    !shared.settings().is_cluster && shared.replication.state().link.level.is_none(),
+                );
                 assert!(next.select(db), "the link has looked whether the database is there");
             }
             Order::Bytes { bytes, round } => {

@@ -12,6 +12,16 @@ pub(super) const CBOR: u64 = 4;
 
 const NO_DOCUMENT: Stop = Stop::Corrupt("a JSON document that is none");
 
+fn too_deep() -> Stop {
+    Stop::Unsupported(format!("a JSON document with more than {DEPTH_MAX} levels"))
+}
+
+impl From<minicbor::decode::Error> for Stop {
+    fn from(_: minicbor::decode::Error) -> Stop {
+        NO_DOCUMENT
+    }
+}
+
 impl Layout for Json {
     const VERSION: u64 = 3;
     const NEWEST_VERSION: u64 = CBOR;
@@ -31,7 +41,7 @@ fn read_json(version: u64, fields: &mut Fields<'_, '_>) -> Result<Json, Stop> {
     let mut out = Writer::default();
     match version {
         TREE => read_tree(fields, 0, &mut out)?,
-        CBOR => read_cbor(&mut Decoder::new(&fields.bytes()?), 0, &mut out).ok_or(NO_DOCUMENT)?,
+        CBOR => read_cbor(&mut Decoder::new(&fields.bytes()?), 0, &mut out)?,
         _ => return read_text(version, fields),
     }
     if out.as_bytes().len() > BYTES_MAX {
@@ -50,7 +60,7 @@ fn read_text(version: u64, fields: &mut Fields<'_, '_>) -> Result<Json, Stop> {
     // Earlier versions took names of members that were not UTF-8 from paths, and wrote them as they were.
     Json::parse(&text)
         .or_else(|_| Json::parse(String::from_utf8_lossy(&text).as_bytes()))
-        .map_err(|_| NO_DOCUMENT)
+        .map_err(|why| if why.starts_with("recursion limit exceeded") { too_deep() } else { NO_DOCUMENT })
 }
 
 fn read_tree(fields: &mut Fields<'_, '_>, depth: usize, out: &mut Writer) -> Result<(), Stop> {
@@ -63,7 +73,8 @@ fn read_tree(fields: &mut Fields<'_, '_>, depth: usize, out: &mut Writer) -> Res
         0x04 => put_float(fields.double()?, out),
         0x08 => out.int(fields.unsigned()? as i64),
         0x10 => out.bool(*fields.bytes()? == *b"1"),
-        kind @ (0x20 | 0x40) if depth < DEPTH_MAX => {
+        0x20 | 0x40 if depth == DEPTH_MAX => return Err(too_deep()),
+        kind @ (0x20 | 0x40) => {
             let (is_object, count, mark) = (kind == 0x20, fields.unsigned()?, out.begin());
             for _ in 0..count {
                 if is_object {
@@ -80,35 +91,36 @@ fn read_tree(fields: &mut Fields<'_, '_>, depth: usize, out: &mut Writer) -> Res
     Ok(())
 }
 
-fn read_cbor(input: &mut Decoder<'_>, depth: usize, out: &mut Writer) -> Option<()> {
-    match input.datatype().ok()? {
-        Type::Null => input.null().ok().map(|()| out.null())?,
-        Type::Bool => out.bool(input.bool().ok()?),
-        Type::U8 | Type::U16 | Type::U32 | Type::U64 => out.uint(input.u64().ok()?),
-        Type::I8 | Type::I16 | Type::I32 | Type::I64 => out.int(input.i64().ok()?),
+fn read_cbor(input: &mut Decoder<'_>, depth: usize, out: &mut Writer) -> Result<(), Stop> {
+    match input.datatype()? {
+        Type::Null => input.null().map(|()| out.null())?,
+        Type::Bool => out.bool(input.bool()?),
+        Type::U8 | Type::U16 | Type::U32 | Type::U64 => out.uint(input.u64()?),
+        Type::I8 | Type::I16 | Type::I32 | Type::I64 => out.int(input.i64()?),
         Type::F16 => {
-            let [_, high, low] = *input.input()[input.position()..].first_chunk()?;
+            let [_, high, low] = *input.input()[input.position()..].first_chunk().ok_or(NO_DOCUMENT)?;
             input.set_position(input.position() + 3);
             put_float(half(u16::from_be_bytes([high, low])), out);
         }
-        Type::F32 | Type::F64 => put_float(input.f64().ok()?, out),
-        Type::String => out.string(input.str().ok()?.as_bytes()),
-        Type::Tag if depth < DEPTH_MAX => read_numbers(input.tag().ok()?.as_u64(), input.bytes().ok()?, out)?,
-        kind @ (Type::Array | Type::Map) if depth < DEPTH_MAX => {
+        Type::F32 | Type::F64 => put_float(input.f64()?, out),
+        Type::String => out.string(input.str()?.as_bytes()),
+        Type::Tag | Type::Array | Type::Map if depth == DEPTH_MAX => return Err(too_deep()),
+        Type::Tag => read_numbers(input.tag()?.as_u64(), input.bytes()?, out).ok_or(NO_DOCUMENT)?,
+        kind @ (Type::Array | Type::Map) => {
             let (is_object, mark) = (kind == Type::Map, out.begin());
-            let count = if is_object { input.map() } else { input.array() }.ok()??;
+            let count = if is_object { input.map() } else { input.array() }?.ok_or(NO_DOCUMENT)?;
             for _ in 0..count {
                 if is_object {
-                    out.name(input.str().ok()?.as_bytes());
+                    out.name(input.str()?.as_bytes());
                 }
                 read_cbor(input, depth + 1, out)?;
             }
             out.end(mark, is_object, count as usize);
             out.keep_last(mark);
         }
-        _ => return None,
+        _ => return Err(NO_DOCUMENT),
     }
-    Some(())
+    Ok(())
 }
 
 /// An array of one type of numbers, by the little-endian tags of RFC 8746, and one of Redis for bfloat16.
@@ -171,6 +183,17 @@ mod tests {
         let of = |cbor: &[u8]| text_of(4, &[&[5, cbor.len() as u8], cbor].concat());
         assert_eq!(of(cbor).as_deref(), Some(r#"{"a":[null,true,-100,-2.5,"x"],"b":[-1,256],"c":[1.5]}"#));
         assert!((0..cbor.len()).all(|len| of(&cbor[..len]).is_none()));
+    }
+
+    #[test]
+    fn a_document_that_is_too_deep_is_not_called_corrupt() {
+        let (text, cbor) = ([[b'['; 130], [b']'; 130]].concat(), [&[0x81; 259][..], &[0xf6]].concat());
+        for (version, bytes) in [(3, text), (4, cbor)] {
+            let mut payload = [&DOCUMENT[..9], &[version, 5, 0x41, 4], &bytes, b"\x00\x0c\x00"].concat();
+            payload.extend(crate::crc64(0, &payload).to_le_bytes());
+            let error = restore(&payload, &Thresholds::default()).err().expect("it is refused").to_string();
+            assert!(error.contains("more than 127 levels"), "{error}");
+        }
     }
 
     #[test]

@@ -39,6 +39,9 @@ pub struct Effects {
     pub(super) has_rest: bool,
     /// Set by a thread for long commands while it runs one.
     pub is_abandoned: Option<super::budget::IsAbandoned>,
+    /// Of the commands that this thread replays.
+    #[doc(hidden)]
+    pub origin: super::origin::SharedOrigin,
     pub graphs: Box<crate::commands::graph::LocalGraphs>,
     /// Removed values and tables, to be freed elsewhere.
     pub garbage: Vec<Box<dyn Any + Send>>,

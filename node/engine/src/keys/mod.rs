@@ -20,6 +20,8 @@ pub(crate) mod limits;
 pub mod lru;
 mod messages;
 pub(crate) mod notes;
+#[doc(hidden)]
+pub mod origin;
 mod page_cache;
 pub mod partners;
 pub mod replace;

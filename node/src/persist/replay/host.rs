@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) fn local<E: Env>(shared: &Shared<E>) -> Local {
     let mut local = Local::new(shared.env.rand(), Arc::new(Nobody));
     local.effects.graphs.shared = Some(shared.graphs.clone());
+    local.effects.origin = shared.persist.origin.clone();
     local
 }
 

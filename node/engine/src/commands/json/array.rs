@@ -3,8 +3,8 @@
 use super::change::change_all;
 use super::format::Format;
 use super::{
-    BASE, CHANGE, CHANGE_AND_SHOW, KEY, NO_KEY, PATH, VALUE, budget, check_texts, described, document, error,
-    find, first, needed, no_path, path, reply_each, reply_lens, type_name, wrong_value,
+    BASE, CHANGE, CHANGE_AND_SHOW, KEY, NO_KEY, PATH, VALUE, budget, check_texts, described, disputed,
+    document, error, find, first, needed, no_path, path, reply_each, reply_lens, type_name, wrong_value,
 };
 use crate::Error;
 use crate::execute::command_context::Cx;
@@ -48,7 +48,7 @@ pub const JSON_ARRAPPEND: Command = Command {
     summary: "Appends values to arrays of a document.",
     arity: -4,
     args: &[KEY, PATH, VALUE.multiple()],
-    run: Handler::Keys(arrappend),
+    run: Handler::Keys(|cx| disputed::write(cx, arrappend)),
     ..CHANGE
 };
 fn arrappend(cx: &mut Cx) -> Result<(), Error> {
@@ -65,7 +65,7 @@ pub const JSON_ARRINSERT: Command = Command {
     summary: "Inserts values into arrays of a document.",
     arity: -5,
     args: &[KEY, PATH, Arg::integer("index"), VALUE.multiple()],
-    run: Handler::Keys(arrinsert),
+    run: Handler::Keys(|cx| disputed::write(cx, arrinsert)),
     ..CHANGE
 };
 fn arrinsert(cx: &mut Cx) -> Result<(), Error> {
@@ -88,7 +88,7 @@ pub const JSON_ARRPOP: Command = Command {
     summary: "Removes an element of arrays of a document, and returns it.",
     arity: -2,
     args: &[KEY, PATH.optional(), Arg::integer("index").optional()],
-    run: Handler::Keys(arrpop),
+    run: Handler::Keys(|cx| disputed::write(cx, arrpop)),
     ..CHANGE_AND_SHOW
 };
 fn arrpop(cx: &mut Cx) -> Result<(), Error> {
@@ -122,7 +122,7 @@ pub const JSON_ARRTRIM: Command = Command {
     summary: "Removes all but a range of arrays of a document.",
     arity: 5,
     args: &[KEY, PATH, Arg::integer("start"), Arg::integer("stop")],
-    run: Handler::Keys(arrtrim),
+    run: Handler::Keys(|cx| disputed::write(cx, arrtrim)),
     ..CHANGE
 };
 fn arrtrim(cx: &mut Cx) -> Result<(), Error> {

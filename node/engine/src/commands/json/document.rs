@@ -1,7 +1,9 @@
 //! What makes, merges and deletes documents and their members: JSON.SET, JSON.MSET, JSON.MERGE, JSON.DEL and JSON.CLEAR.
 
 use super::change::Update;
-use super::{CHANGE, KEY, PATH, VALUE, access_of, budget, check_texts, document, error, find, needed, path};
+use super::{
+    CHANGE, KEY, PATH, VALUE, access_of, budget, check_texts, disputed, document, error, find, needed, path,
+};
 use crate::Error;
 use crate::commands::collection::wrong_arity;
 use crate::execute::command_context::Cx;
@@ -31,7 +33,7 @@ pub const JSON_SET: Command = Command {
         VALUE,
         Arg::one_of("condition", &[Arg::word("nx", "NX"), Arg::word("xx", "XX")]).optional(),
     ],
-    run: Handler::Keys(set),
+    run: Handler::Keys(|cx| disputed::write(cx, set)),
     ..CHANGE
 };
 fn set(cx: &mut Cx) -> Result<(), Error> {
@@ -158,7 +160,7 @@ pub const JSON_MERGE: Command = Command {
     summary: "Merges a value into values of a document. Members with null are deleted.",
     arity: 4,
     args: &[KEY, PATH, VALUE],
-    run: Handler::Keys(merge_at),
+    run: Handler::Keys(|cx| disputed::write(cx, merge_at)),
     ..CHANGE
 };
 fn merge_at(cx: &mut Cx) -> Result<(), Error> {
@@ -245,7 +247,7 @@ pub const JSON_MSET: Command = Command {
     keys: &[KeySpec::range(1, -1, 3, key::RW | key::UPDATE | key::ACCESS | key::VARIABLE_FLAGS)],
     vary: Some(|args| key::RW | key::UPDATE | access_of(args.iter().skip(2).step_by(3))),
     args: &[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()],
-    run: Handler::Keys(mset),
+    run: Handler::Keys(|cx| disputed::write_many(cx, cx.args.len() / 3, mset)),
     ..CHANGE
 };
 fn mset(cx: &mut Cx) -> Result<(), Error> {
@@ -310,7 +312,7 @@ pub const JSON_DEL: Command = Command {
     keys: &[KeySpec::one(1, key::RW | key::DELETE | key::ACCESS | key::VARIABLE_FLAGS)],
     vary: Some(|args| key::RW | key::DELETE | access_of(args.get(2).into_iter())),
     args: &[KEY, PATH.optional()],
-    run: Handler::Keys(del),
+    run: Handler::Keys(|cx| disputed::write(cx, del)),
     ..CHANGE
 };
 pub const JSON_FORGET: Command = Command { name: "json.forget", ..JSON_DEL };
@@ -350,7 +352,7 @@ pub const JSON_CLEAR: Command = Command {
     arity: -2,
     flags: flag::WRITE,
     args: &[KEY, PATH.optional()],
-    run: Handler::Keys(clear),
+    run: Handler::Keys(|cx| disputed::write(cx, clear)),
     ..CHANGE
 };
 fn clear(cx: &mut Cx) -> Result<(), Error> {

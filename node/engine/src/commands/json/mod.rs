@@ -5,6 +5,7 @@
 
 pub mod array;
 mod change;
+mod disputed;
 pub mod document;
 mod format;
 pub mod number;

@@ -1,7 +1,7 @@
 //! Arithmetic on the numbers of a document: JSON.NUMINCRBY, JSON.NUMMULTBY and JSON.NUMPOWBY.
 
 use super::change::change_all;
-use super::{CHANGE_AND_SHOW, KEY, PATH, VALUE, needed, no_path, path};
+use super::{CHANGE_AND_SHOW, KEY, PATH, VALUE, disputed, needed, no_path, path};
 use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::spec::{Command, Handler};
@@ -87,19 +87,19 @@ pub const JSON_NUMINCRBY: Command = Command {
     summary: "Adds to numbers of a document.",
     arity: 4,
     args: &[KEY, PATH, VALUE],
-    run: Handler::Keys(|cx| calculate(cx, &INCREMENT)),
+    run: Handler::Keys(|cx| disputed::write(cx, |cx| calculate(cx, &INCREMENT))),
     ..CHANGE_AND_SHOW
 };
 pub const JSON_NUMMULTBY: Command = Command {
     name: "json.nummultby",
     summary: "Multiplies numbers of a document.",
-    run: Handler::Keys(|cx| calculate(cx, &MULTIPLY)),
+    run: Handler::Keys(|cx| disputed::write(cx, |cx| calculate(cx, &MULTIPLY))),
     ..JSON_NUMINCRBY
 };
 pub const JSON_NUMPOWBY: Command = Command {
     name: "json.numpowby",
     summary: "Raises numbers of a document to a power.",
-    run: Handler::Keys(|cx| calculate(cx, &POWER)),
+    run: Handler::Keys(|cx| disputed::write(cx, |cx| calculate(cx, &POWER))),
     ..JSON_NUMINCRBY
 };
 

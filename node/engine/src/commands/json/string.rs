@@ -2,8 +2,8 @@
 
 use super::change::change_all;
 use super::{
-    BASE, CHANGE, CHANGE_AND_SHOW, KEY, NO_KEY, PATH, VALUE, budget, described, find, first, needed, no_path,
-    path, reply_each, reply_lens, type_name, wrong_value,
+    BASE, CHANGE, CHANGE_AND_SHOW, KEY, NO_KEY, PATH, VALUE, budget, described, disputed, find, first,
+    needed, no_path, path, reply_each, reply_lens, type_name, wrong_value,
 };
 use crate::Error;
 use crate::execute::command_context::Cx;
@@ -16,7 +16,7 @@ pub const JSON_STRAPPEND: Command = Command {
     summary: "Appends to strings of a document.",
     arity: -3,
     args: &[KEY, PATH.optional(), VALUE],
-    run: Handler::Keys(strappend),
+    run: Handler::Keys(|cx| disputed::write(cx, strappend)),
     ..CHANGE
 };
 fn strappend(cx: &mut Cx) -> Result<(), Error> {
@@ -63,7 +63,7 @@ pub const JSON_TOGGLE: Command = Command {
     summary: "Turns true into false, and false into true.",
     arity: 3,
     args: &[KEY, PATH],
-    run: Handler::Keys(toggle),
+    run: Handler::Keys(|cx| disputed::write(cx, toggle)),
     ..CHANGE_AND_SHOW
 };
 fn toggle(cx: &mut Cx) -> Result<(), Error> {

@@ -230,3 +230,26 @@ fn a_large_document_that_others_share_leaves_its_key_to_be_changed() {
     assert_eq!(r.run("JSON.GET k n list new"), "$29\r\n{\"n\":2,\"list\":[7],\"new\":true}\r\n");
     assert_eq!(r.run("TTL k"), ":100\r\n");
 }
+
+#[test]
+fn a_write_on_which_versions_disagree_is_replayed_as_its_result() {
+    let document = r#"JSON.SET k $ '{"l":[[1,2],[3]],"m":{"a":1}}'"#;
+    for (write, is_disputed) in [
+        ("JSON.DEL k $.l[?(@[*]==1)]", true),
+        ("JSON.SET k $.m[?(@==1)] 2", true),
+        ("JSON.NUMINCRBY k $.l[1][0,0] 1", true),
+        ("JSON.ARRAPPEND k $.l..* 1", true),
+        ("JSON.MSET k $.l [1,2] k $.l[0,1] 3", true),
+        ("JSON.DEL k $.l[?(@[0]==1)]", false),
+        ("JSON.NUMINCRBY k $..a 1", false),
+        ("JSON.CLEAR k $.l[0,1]", false),
+    ] {
+        let mut r = Runner::hot();
+        r.run(document);
+        r.replayed();
+        assert!(!r.run(write).starts_with('-'), "{write}");
+        let (replayed, result) = (r.replayed().concat(), r.run("JSON.GET k"));
+        assert!(!replayed.is_empty(), "{write}");
+        assert_eq!(replayed.contains(result.lines().nth(1).unwrap()), is_disputed, "{write}: {replayed}");
+    }
+}

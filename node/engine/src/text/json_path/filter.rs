@@ -70,6 +70,21 @@ impl Term {
         Term::Value(value, OnceLock::new())
     }
 
+    /// The first value that it leads to. That decides, since append-only files hold commands that were run by this rule.
+    fn first<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> Option<Operand<'a>> {
+        let (from, steps) = match self {
+            Term::Here(steps) => (here, steps),
+            Term::Root(steps) => (search.root, steps),
+            _ => return self.find(search, here).first().copied(),
+        };
+        let mut first = None;
+        search.follow(from, steps, &mut |item| match first {
+            None => first = Some(Operand::Item(item)),
+            Some(_) => search.is_disputed.set(true),
+        });
+        first
+    }
+
     /// The values that it leads to.
     fn find<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> Operands<'a> {
         let (from, steps) = match self {
@@ -130,26 +145,15 @@ impl Filter {
     pub fn holds<'a>(&'a self, search: &Search<'a, '_>, here: Item<'a>) -> bool {
         match self {
             _ if !search.budget.has_time(VISIT_NS) => false,
-            Filter::Exists(term) => !term.find(search, here).is_empty(),
+            Filter::Exists(term) => term.first(search, here).is_some(),
             Filter::Not(filter) => !filter.holds(search, here),
             Filter::All(all) => all.iter().all(|filter| filter.holds(search, here)),
             Filter::Any(any) => any.iter().any(|filter| filter.holds(search, here)),
             Filter::Compare(comparison @ (Comparison::Matches | Comparison::MatchesWhole), left, right) => {
                 matches(search, here, left, right, *comparison == Comparison::MatchesWhole)
             }
+            Filter::Compare(Comparison::In, left, right) => is_among(search, here, left, right),
             Filter::Compare(comparison, left, right) => {
-                let (mut left, mut right) = (left.find(search, here), right.find(search, here));
-                // Of several values the first decides. Append-only files hold commands that were run by this rule.
-                if *comparison != Comparison::In {
-                    left.truncate(1);
-                    right.truncate(1);
-                }
-                if let (Comparison::In, [one]) = (comparison, &right[..]) {
-                    right = match one.view() {
-                        View::Array(members) => search.each(members).map(Operand::Item).collect(),
-                        _ => Operands::new(),
-                    };
-                }
                 let is_wanted = |order: Ordering| match comparison {
                     Comparison::Below => order.is_lt(),
                     Comparison::AtMost => order.is_le(),
@@ -158,14 +162,24 @@ impl Filter {
                     _ => order.is_eq(),
                 };
                 // What is not there equals nothing.
-                let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (*left, *right)));
-                let mut pairs = pairs.take_while(|_| search.budget.has_time(MEMBER_NS));
-                let is_any =
-                    pairs.any(|(left, right)| compare(left, right, search.budget).is_some_and(is_wanted));
-                is_any != (*comparison == Comparison::Different)
+                let pair = left.first(search, here).zip(right.first(search, here));
+                let order = pair.and_then(|(left, right)| compare(left, right, search.budget));
+                order.is_some_and(is_wanted) != (*comparison == Comparison::Different)
             }
         }
     }
+}
+
+/// As in RedisJSON, one value on the right is searched only if it is an array.
+fn is_among<'a>(search: &Search<'a, '_>, here: Item<'a>, left: &'a Term, right: &'a Term) -> bool {
+    let (left, mut right) = (left.find(search, here), right.find(search, here));
+    if let [one] = right[..] {
+        let View::Array(members) = one.view() else { return false };
+        right = search.each(members).map(Operand::Item).collect();
+    }
+    let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (*left, *right)));
+    let mut pairs = pairs.take_while(|_| search.budget.has_time(MEMBER_NS));
+    pairs.any(|(left, right)| compare(left, right, search.budget) == Some(Ordering::Equal))
 }
 
 fn matches<'a>(
@@ -175,7 +189,7 @@ fn matches<'a>(
     right: &'a Term,
     is_whole: bool,
 ) -> bool {
-    let first = |term: &'a Term| term.find(search, here).first().map(|operand| operand.view());
+    let first = |term: &'a Term| term.first(search, here).map(Operand::view);
     let (Some(View::String(text)), Some(View::String(by))) = (first(left), first(right)) else {
         return false;
     };

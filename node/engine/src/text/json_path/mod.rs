@@ -98,8 +98,19 @@ impl<'t> Path<'t> {
                 budget.spend(root.as_bytes().len() / BYTES_IN_NS)?;
                 Ok(members.find(root).map_or_else(Items::new, |item| [item].into()))
             }
-            Way::Steps(steps) => Search::all(root, steps, budget),
+            Way::Steps(steps) => Search::new(root, budget).all(steps),
         }
+    }
+
+    /// Whether versions of RedisJSON disagree on what a write with this path changes in the document: a filter selects a member of an
+    /// object or looks at one of several values, or the path leads to a value twice or to one within another.
+    pub(crate) fn is_disputed(&self, root: Item<'_>, budget: &Budget) -> Result<bool, Error> {
+        let Way::Steps(steps) = &self.way else { return Ok(false) };
+        let search = Search::new(root, budget);
+        let mut items = search.all(steps)?;
+        items.sort_unstable_by_key(|item| item.at());
+        let overlap = |pair: &[Item<'_>]| pair[1].at() < pair[0].at() + pair[0].as_bytes().len();
+        Ok(search.is_disputed.get() || items.windows(2).any(overlap))
     }
 
     /// The object or array in which it could make something new, and what. `None`: it is not known which.
@@ -152,17 +163,19 @@ struct Search<'a, 'b> {
     root: Item<'a>,
     budget: &'b Budget,
     depth: Cell<usize>,
+    /// See [`Path::is_disputed`].
+    is_disputed: Cell<bool>,
 }
 
 impl<'a, 'b> Search<'a, 'b> {
     fn new(root: Item<'a>, budget: &'b Budget) -> Search<'a, 'b> {
-        Search { root, budget, depth: Cell::new(0) }
+        Search { root, budget, depth: Cell::new(0), is_disputed: Cell::new(false) }
     }
 
     /// The values to which the steps lead from the root.
-    fn all(root: Item<'a>, steps: &[Step], budget: &'b Budget) -> Result<Items<'a>, Error> {
-        let mut found = Items::new();
-        Search::new(root, budget).follow(root, steps, &mut |item| {
+    fn all(&self, steps: &[Step]) -> Result<Items<'a>, Error> {
+        let (mut found, budget) = (Items::new(), self.budget);
+        self.follow(self.root, steps, &mut |item| {
             if budget.has_room(size_of::<Item<'_>>()) {
                 found.push(item);
             }
@@ -233,7 +246,10 @@ impl<'a, 'b> Search<'a, 'b> {
             }
             Selector::All => self.each(members).for_each(found),
             Selector::Filter(filter) => {
-                self.each(members).filter(|item| filter.holds(self, *item)).for_each(found)
+                for item in self.each(members).filter(|item| filter.holds(self, *item)) {
+                    self.is_disputed.update(|is_disputed| is_disputed || is_object);
+                    found(item);
+                }
             }
             _ => {}
         }
