@@ -337,4 +337,8 @@ fn a_feed_needs_the_rights_to_its_database_and_its_stream() {
         let reply = set_feeds(&mut client, "stream public:feed");
         assert!(reply.ends_with(refusal), "{rules}: {reply}");
     }
+    let mut other = server.client();
+    other.ok("ACL SETUSER other on nopass %R~* +config|set");
+    other.ok("AUTH other x");
+    assert!(set_feeds(&mut other, "").ends_with("must be allowed XADD there"));
 }

@@ -9,6 +9,7 @@ use crate::env::task::spawn_local;
 use crate::replica::survive::Instant;
 use crate::worker::host::{Functions, HostCx};
 use engine::commands::stream::changes::{APPLY, NEEDS_HOME, receiver};
+use engine::feeds::Definition;
 use engine::spec::{Command, Group, Handler, flag};
 use engine::{Error, HostOutcome};
 use proto::FeatureLevel;
@@ -63,7 +64,7 @@ fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
 
 /// Refuses a client's new value of a directive, if that is `change-feeds` and cannot work.
 pub(super) fn admit<E: Env>(cx: &HostCx<E>, name: &str, next: &Config) -> Result<(), Error> {
-    if name != DIRECTIVE || next.get(DIRECTIVE).is_empty() {
+    if name != DIRECTIVE {
         return Ok(());
     }
     let failed =
@@ -71,37 +72,46 @@ pub(super) fn admit<E: Env>(cx: &HostCx<E>, name: &str, next: &Config) -> Result
     check_feeds(cx, next).map_err(failed)
 }
 
+/// For a feed that is made, changed or removed.
+fn check_rights<E: Env>(cx: &HostCx<E>, feed: &Definition) -> Result<(), String> {
+    let mut session = cx.session.for_script();
+    session.db = feed.id.db;
+    if !session.may_read_any_key(cx.spec, cx.args) {
+        return Err("a feed shows keys to others, so its user must be allowed to read all keys".into());
+    }
+    let xadd = cx.shared().engine.table.declared(b"xadd").expect("it is declared");
+    let is_denied = |key: &Vec<u8>| {
+        let args: [&[u8]; 5] = [b"XADD", key, b"*", b"key", b"value"];
+        cx.session.user().is_some_and(|user| user.check_in(Some(feed.id.db), xadd, &args).is_err())
+    };
+    match (0..feed.id.parts).map(|part| feed.id.stream(part)).find(is_denied) {
+        Some(key) => Err(format!(
+            "a feed writes and trims '{}', so its user must be allowed XADD there",
+            from_bytes(&key).escape_debug()
+        )),
+        None => Ok(()),
+    }
+}
+
 fn check_feeds<E: Env>(cx: &HostCx<E>, next: &Config) -> Result<(), String> {
     let (shared, state) = (cx.shared(), cx.host.batch_state);
     check_databases(next, shared.engine.keyspace.databases())?;
     let (known, settings) =
         (shared.changes.feeds.catalogue(), crate::config::NodeSettings::from(next).engine);
-    for feed in definitions(next).into_iter().filter(|feed| !known.definitions.contains(feed)) {
-        let mut session = cx.session.for_script();
-        session.db = feed.id.db;
-        if !session.may_read_any_key(cx.spec, cx.args) {
-            return Err("a feed shows keys to others, so its user must be allowed to read all keys".into());
-        }
+    let wanted = definitions(next);
+    for feed in known.definitions.iter().filter(|feed| !wanted.contains(feed)) {
+        check_rights(cx, feed)?;
+    }
+    for feed in wanted.iter().filter(|feed| !known.definitions.contains(feed)) {
+        check_rights(cx, feed)?;
         let mut streams = (0..feed.id.parts).map(|part| feed.id.stream(part));
-        let xadd = shared.engine.table.declared(b"xadd").expect("it is declared");
-        let is_denied = |key: &Vec<u8>| {
-            let args: [&[u8]; 5] = [b"XADD", key, b"*", b"key", b"value"];
-            cx.session.user().is_some_and(|user| user.check_in(Some(feed.id.db), xadd, &args).is_err())
-        };
-        if let Some(key) = streams.clone().find(is_denied) {
-            let key = from_bytes(&key);
-            return Err(format!(
-                "a feed writes and trims '{}', so its user must be allowed XADD there",
-                key.escape_debug()
-            ));
-        }
         if shared.regions.data.is_on()
             && let Some(key) = streams.find(|key| engine::regions::home_of(&settings, key).is_none())
         {
             return Err(format!("'{}': {NEEDS_HOME}", from_bytes(&key).escape_debug()));
         }
     }
-    match state.view.filter(|_| known.definitions.is_empty()) {
+    match state.view.filter(|_| known.definitions.is_empty() && !wanted.is_empty()) {
         Some(view) if view.lowest_level_of_all() < Some(FeatureLevel::CHANGE_FEEDS) => {
             Err("some node has an older release, or has not been heard yet: see cluster_feature_level in CLUSTER INFO".into())
         }
