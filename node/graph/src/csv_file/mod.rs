@@ -144,10 +144,14 @@ impl<'w> CsvFile<'w> {
             .fault(&format!("the number of fields is {fields}, but {wanted} in line {first_line}. {advice}")))
     }
 
-    /// A file with another separator would be read as one column.
+    /// A file with another separator would be read as one column, or be split at its decimal commas.
     fn check_separator(&self) -> Result<()> {
+        let is_digit = |c: char| c.is_ascii_digit();
+        let mut commas = self.record.iter().zip(self.record.iter().skip(1));
+        let are_decimal =
+            commas.all(|(before, after)| before.ends_with(is_digit) && after.starts_with(is_digit));
         match self.reader.get_ref().other_separator() {
-            Some(other) if self.record.len() == 1 => Err(self.fault(&other)),
+            Some(other) if are_decimal => Err(self.fault(&other)),
             _ => Ok(()),
         }
     }

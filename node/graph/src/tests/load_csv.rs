@@ -71,6 +71,9 @@ fn another_separator_is_named_by_the_query_or_by_the_error() {
         }
     }
     assert_eq!(with("a;b").ask("LOAD CSV FROM 'file://a.csv' AS r FIELDTERMINATOR ',' RETURN r"), "[a;b]");
+    let rows = "LOAD CSV FROM 'file://a.csv' AS r RETURN r";
+    assert!(with("Tea;1,50\n").ask(rows).contains("Add FIELDTERMINATOR ';'"));
+    assert_eq!(with("Tea;green,50\n").ask(rows), "[Tea;green, 50]");
     let wide = with("").ask("LOAD CSV FROM 'file://a.csv' AS r FIELDTERMINATOR ';;' RETURN r");
     assert!(wide.starts_with("CSV field terminator can only be one character wide"));
 }
