@@ -4,6 +4,10 @@ use super::accepted::has;
 use super::draw::Args;
 
 pub(super) fn avoid(args: &mut Args, group: &str) {
+    // Shoal takes a start without an end, as Valkey does.
+    if args.len() == 3 && args[0].eq_ignore_ascii_case(b"BITCOUNT") {
+        args.push("-1".into());
+    }
     for at in 1..args.len() {
         let (name, before, arg) = (&args[0][..], args[at - 1].to_ascii_uppercase(), &args[at][..]);
         let is_count = arg.first().is_some_and(u8::is_ascii_digit);

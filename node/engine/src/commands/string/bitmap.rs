@@ -108,7 +108,7 @@ pub const BITCOUNT: Command = Command {
     keys: &[KeySpec::one(1, key::RO | key::ACCESS)],
     args: &[
         Arg::key("key", 0),
-        Arg::block("index", &[Arg::integer("start"), Arg::integer("end"), UNIT]).optional(),
+        Arg::block("index", &[Arg::integer("start"), Arg::integer("end").optional(), UNIT]).optional(),
     ],
     history: UNIT_HISTORY,
     run: Handler::Keys(bitcount),
@@ -117,6 +117,8 @@ pub const BITCOUNT: Command = Command {
 fn bitcount(cx: &mut Cx) -> Result<(), Error> {
     let range = match cx.args.len() {
         2 => Some((0, -1, false)),
+        // Valkey 8.
+        3 => Some((cx.int(2)?, -1, false)),
         4 | 5 => {
             let (start, end) = (cx.int(2)?, cx.int(3)?);
             let is_backward = start < 0 && end < 0 && start > end;
@@ -476,8 +478,10 @@ mod tests {
         assert_eq!(run(&["SET k foobar", "BITCOUNT k 1 1"]), ":6\r\n");
         assert_eq!(run(&["SET k foobar", "BITCOUNT k 5 30 BIT"]), ":17\r\n");
         assert_eq!(run(&["SET k foobar", "BITCOUNT k -2 -3"]), ":0\r\n");
-        assert_eq!(run(&["SET k foobar", "BITCOUNT k 0"]), "-ERR syntax error\r\n");
+        assert_eq!(run(&["SET k foobar", "BITCOUNT k 5"]), ":4\r\n");
         assert_eq!(run(&["SET k foobar", "BITCOUNT k 0 1 x"]), "-ERR syntax error\r\n");
+        assert_eq!(run(&["BITCOUNT k 0 1 x"]), "-ERR syntax error\r\n");
+        assert_eq!(run(&["BITCOUNT k 0 1 x y"]), "-ERR syntax error\r\n");
         assert_eq!(run(&["BITCOUNT k x y"]), "-ERR value is not an integer or out of range\r\n");
         assert_eq!(run(&["BITPOS k 0"]), ":0\r\n");
         assert_eq!(run(&["BITPOS k 1"]), ":-1\r\n");
