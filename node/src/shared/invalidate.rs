@@ -9,7 +9,6 @@ use crate::env::Env;
 use engine::ChangedKey;
 use proto::resp::Reply;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -161,32 +160,42 @@ fn broadcast<E: Env>(
     let (prefixes, trackers) = (read(&tracking.prefixes), read(&tracking.clients));
     for (prefix, ids) in prefixes.iter() {
         // The last change of a key says whose it is.
-        let keys: BTreeMap<&[u8], bool> = changed
-            .iter()
-            .filter(|c| c.key.starts_with(prefix))
-            .map(|c| (c.key.as_slice(), c.is_own))
-            .collect();
+        let matching = changed.iter().rev().filter(|c| c.key.starts_with(prefix));
+        let mut keys: SmallVec<[(&[u8], bool); 4]> = matching.map(|c| (c.key.as_slice(), c.is_own)).collect();
         if keys.is_empty() {
             continue;
         }
-        let all: SmallVec<[&[u8]; 4]> = keys.keys().copied().collect();
+        keys.sort_by_key(|(key, _)| *key);
+        keys.dedup_by_key(|(key, _)| *key);
+        let all: SmallVec<[&[u8]; 4]> = keys.iter().map(|(key, _)| *key).collect();
         let (mut encoded, mut direct) = (Encoded::default(), SmallVec::<[&Client; 32]>::new());
+        // The id of a user who may read all of these keys. Most clients have the same.
+        let mut allowed = None;
         for tracker in ids.iter().filter_map(|id| trackers.get(id)).filter(|tracker| is_told(tracker)) {
-            // The router of another node looks at the rights of its clients.
-            let user = tracker.user(&shared.users).filter(|_| !tracker.client.is_listener());
-            let is_readable = |key: &[u8]| {
-                user.as_ref().map_or(tracker.client.is_listener(), |user| user.may_read_key(key))
+            let mut may_read_all = || {
+                if allowed == Some(tracker.client.user_id.load(Ordering::Relaxed)) {
+                    return true;
+                }
+                let user = tracker.user(&shared.users);
+                allowed =
+                    user.filter(|user| all.iter().all(|key| user.may_read_key(key))).map(|user| user.id);
+                allowed.is_some()
             };
-            if !tracker.is_noloop && !tracker.client.is_listener() && all.iter().all(|key| is_readable(key)) {
+            if !tracker.is_noloop && !tracker.client.is_listener() && may_read_all() {
                 match tracker.redirect == 0 && tracker.client.resp.load(Ordering::Relaxed) == 3 {
                     true => direct.push(&tracker.client),
                     false => send_encoded(shared, tracker, &Message::Keys(&all), &mut encoded),
                 }
                 continue;
             }
+            let user = tracker.user(&shared.users);
+            // The router of another node looks at the rights of its clients.
+            let is_readable = |key: &[u8]| {
+                tracker.client.is_listener() || user.as_ref().is_some_and(|user| user.may_read_key(key))
+            };
             let link = by.filter(|_| tracker.client.is_listener()).and_then(|id| name_of_link(shared, id));
             let own: Vec<&[u8]> =
-                keys.iter().filter(|(_, is_own)| link.is_some() && **is_own).map(|(key, _)| *key).collect();
+                keys.iter().filter(|(_, is_own)| link.is_some() && *is_own).map(|(key, _)| *key).collect();
             if let Some(link) = link.as_ref().filter(|_| !own.is_empty()) {
                 send(shared, tracker, &Message::KeysOf(&own, link, &[]));
             }
@@ -195,7 +204,7 @@ fn broadcast<E: Env>(
             };
             let told: Vec<&[u8]> = keys
                 .iter()
-                .filter(|(key, is_own)| !is_skipped(**is_own) && is_readable(key))
+                .filter(|(key, is_own)| !is_skipped(*is_own) && is_readable(key))
                 .map(|(key, _)| *key)
                 .collect();
             if !told.is_empty() {
