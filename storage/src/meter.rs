@@ -30,6 +30,8 @@ pub struct Share {
     max: AtomicUsize,
     /// A lower limit, for as long as the process is short of memory.
     ceiling: AtomicUsize,
+    /// All that the process has left, for those that must not be stopped halfway.
+    hard_ceiling: AtomicUsize,
     /// By meters.
     claimed: AtomicUsize,
     /// What queries have left behind: replies, cursors, plans, old versions of graphs.
@@ -43,6 +45,7 @@ impl Default for Share {
         Share {
             max: usize::MAX.into(),
             ceiling: usize::MAX.into(),
+            hard_ceiling: usize::MAX.into(),
             claimed: 0.into(),
             left_behind: 0.into(),
             refusals: 0.into(),
@@ -64,6 +67,16 @@ impl Share {
     #[doc(hidden)]
     pub fn set_ceiling(&self, bytes: usize) {
         self.ceiling.store(bytes, Relaxed);
+    }
+    #[doc(hidden)]
+    pub fn set_hard_ceiling(&self, bytes: usize) {
+        self.hard_ceiling.store(bytes, Relaxed);
+    }
+    /// With more than this the process would be killed.
+    #[doc(hidden)]
+    #[inline]
+    pub fn hard_room(&self) -> usize {
+        self.hard_ceiling.load(Relaxed).saturating_sub(self.used())
     }
     #[inline]
     fn present_max(&self) -> usize {

@@ -88,6 +88,40 @@ fn a_request_or_a_reply_that_the_container_cannot_hold_ends_only_its_client() {
 }
 
 #[test]
+fn a_read_whose_reply_finds_no_memory_leaves_the_link_of_a_router_open() {
+    let bus_port = free_port().to_string();
+    let args = ["--cluster-enabled", "yes", "--cluster-port", &bus_port, "--save", ""];
+    let Some((server, _folder)) = &start_limited(&args) else { return };
+    server.client().ok("CLUSTER ADDSLOTSRANGE 0 16383");
+    eventually("it serves", || server.run("EXISTS list") == "0");
+    fs::write(server.dir.join("group/memory.max"), "60000000\n").unwrap();
+    let (mut client, element) = (server.client(), "x".repeat(1 << 20));
+    (0..30).for_each(|_| _ = client.ok(&format!("RPUSH list {element}")));
+    for line in ["CONFIG SET maxmemory 50mb", "CLUSTER ROUTE default 2", "CLUSTER HOP MARK"] {
+        client.ok(line);
+    }
+    client.send_raw(b"LRANGE list 0 -1\r\nLLEN list\r\n").unwrap();
+    assert!(client.receive_text().starts_with("OOM the reply is larger"));
+    assert_eq!(client.receive_text(), "30");
+}
+
+#[test]
+fn a_queued_transaction_evicts_no_key_and_ends_before_the_container_is_full() {
+    let args = ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--save", ""];
+    let Some((server, _folder)) = &start_limited(&args) else { return };
+    let (mut client, write) = (server.client(), ["SET", "k", &"x".repeat(1 << 20)]);
+    client.ok("SET kept v");
+    client.ok("MULTI");
+    for _ in 0..40 {
+        assert_eq!(client.try_call(&write).unwrap().as_text(), Some("QUEUED"));
+    }
+    fs::write(server.dir.join("group/memory.max"), "44000000\n").unwrap();
+    eventually("its client is disconnected", || client.try_call(&["PING"]).is_err());
+    assert!(server.log().contains("no memory for its request"));
+    assert_eq!([server.run("MGET kept k"), server.info("evicted_keys")], ["v (nil)", "0"]);
+}
+
+#[test]
 fn maxmemory_above_the_limit_gets_a_warning() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
     assert!(server.log().contains("may use only 400000000"));

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// CLIENT LIST counts unsent bytes in blocks of this size, which Redis keeps them in.
 const OUTPUT_BLOCK_BYTES: usize = 16 * 1024;
-/// So much of a client's input counts for `maxmemory`. More is claimed beside it.
+/// So much of a client's input, with its queued transaction, counts for `maxmemory`. More is claimed beside it.
 pub(crate) const UNCLAIMED_INPUT_BYTES: usize = 32 * 1024;
 
 /// One client. Numbers are written by its worker after each batch, without synchronisation.
@@ -232,7 +232,7 @@ impl Client {
         self.db.store(session.db, Ordering::Relaxed);
         self.resp.store(if session.is_resp3 { 3 } else { 2 }, Ordering::Relaxed);
         self.multi.store(session.multi.as_ref().map_or(-1, |m| m.queue.len() as i64), Ordering::Relaxed);
-        self.multi_bytes.store(session.multi.as_ref().map_or(0, |m| m.bytes), Ordering::Relaxed);
+        self.multi_bytes.store(session.multi.as_ref().map_or(0, |m| m.memory_bytes()), Ordering::Relaxed);
         self.watched.store(session.watches.as_ref().map_or(0, |w| w.keys.len()), Ordering::Relaxed);
         let flags = [
             (is_blocked, state::BLOCKED),
@@ -398,8 +398,8 @@ impl Clients {
     pub(crate) fn bytes_for_eviction(&self) -> usize {
         self.bytes_for_eviction.load(Ordering::Relaxed)
     }
-    /// Long requests that are being read.
-    pub(crate) fn upload_bytes(&self) -> usize {
+    /// Long requests that are being read, and long transactions that are being queued.
+    fn upload_bytes(&self) -> usize {
         self.upload_bytes.load(Ordering::Relaxed)
     }
     /// Replies that clients have not read yet.
@@ -410,8 +410,9 @@ impl Clients {
     pub fn count_bytes(&self, client: &Client) {
         let now = client.memory_bytes();
         let has_ended = || client.is_gone.load(Ordering::Relaxed) || client.is_killed();
-        let input =
-            client.query_bytes.load(Ordering::Relaxed) + client.argument_bytes.load(Ordering::Relaxed);
+        let input = client.query_bytes.load(Ordering::Relaxed)
+            + client.argument_bytes.load(Ordering::Relaxed)
+            + client.multi_bytes.load(Ordering::Relaxed);
         let upload = input.saturating_sub(UNCLAIMED_INPUT_BYTES);
         let is_upload_counted = client.counted_upload.load(Ordering::Relaxed) == upload;
         if client.counted.load(Ordering::Relaxed) == now && is_upload_counted || has_ended() {

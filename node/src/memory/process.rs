@@ -29,7 +29,7 @@ pub(crate) struct Process {
 
 /// How much memory the process has left: see `room.rs`.
 pub(crate) struct Room {
-    /// What the process may use, as of the last second. 0: it is not known yet.
+    /// What the process may use, as of the last second. 0: there has been no `maxmemory`.
     pub limit: AtomicU64,
     pub free: AtomicU64,
     /// Above this, the clients with the longest unread replies are disconnected.
@@ -110,21 +110,11 @@ fn system_bytes() -> u64 {
 
 /// Bytes of the process that are in memory now.
 pub fn resident_bytes() -> Option<u64> {
-    resident_and_file_bytes().map(|(resident, _)| resident)
-}
-
-/// The same without the pages of the program's files, which the kernel can take back.
-pub(super) fn anonymous_bytes() -> Option<u64> {
-    resident_and_file_bytes().map(|(resident, of_files)| resident.saturating_sub(of_files))
-}
-
-fn resident_and_file_bytes() -> Option<(u64, u64)> {
     // The kernel writes this file in a fraction of the time that `status` takes.
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     // SAFETY: sysconf takes any number and touches no memory of ours.
     let page = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
-    let bytes = |place| Some(text.split(' ').nth(place)?.parse::<u64>().ok()? * page);
-    bytes(1).zip(bytes(2))
+    Some(text.split(' ').nth(1)?.parse::<u64>().ok()? * page)
 }
 
 #[cfg(test)]

@@ -24,6 +24,8 @@ const FREED_BYTES_MIN: u64 = 4 << 20;
 const RESERVE_BYTES: u64 = 32 << 20;
 /// Clients may write so much between two cron runs. With less, busy workers measure too.
 const NEAR_BYTES: u64 = 256 << 20;
+/// Stacks and tables that `used_memory` lacks. Measured with eight workers.
+const EMPTY_SERVER_BYTES: u64 = 12 << 20;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(2);
 
 pub(super) fn renew<E: Env>(shared: &Shared<E>) {
@@ -48,17 +50,17 @@ pub(crate) fn look_if_due<E: Env>(shared: &Shared<E>, now: Mono) {
 
 #[cold]
 pub(super) fn look<E: Env>(shared: &Shared<E>, now: Mono) {
-    if shared.room.free.load(Relaxed) != u64::MAX
-        && let Some(free) = measure(shared, RESERVE_BYTES / 2)
-    {
-        note_free(shared, free, now);
-    }
+    look_below(shared, RESERVE_BYTES / 2, now);
 }
 
 /// Measures for a request that needs `bytes`.
 pub(crate) fn look_for<E: Env>(shared: &Shared<E>, bytes: u64, now: Mono) {
+    look_below(shared, bytes + RESERVE_BYTES, now);
+}
+
+fn look_below<E: Env>(shared: &Shared<E>, low_bytes: u64, now: Mono) {
     if shared.room.free.load(Relaxed) != u64::MAX
-        && let Some(free) = measure(shared, bytes + RESERVE_BYTES)
+        && let Some(free) = measure(shared, low_bytes)
     {
         note_free(shared, free, now);
     }
@@ -91,6 +93,10 @@ fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
     let unclaimed = room.uploads.note_free(free, reserve_bytes(room.limit.load(Relaxed)) / 3);
     let growing_max = (unclaimed.saturating_sub(RESERVE_BYTES) / 2).max(PART_BYTES_MIN.min(unclaimed / 2));
     room.replies.set_max(growing_max.try_into().unwrap_or(usize::MAX));
+    let (share, last_bytes) =
+        (shared.engine.keyspace.query_share(), reserve_bytes(room.limit.load(Relaxed)) / 2);
+    let hard_max = (share.used() as u64).saturating_add(unclaimed - unclaimed.min(last_bytes));
+    share.set_hard_ceiling(hard_max.try_into().unwrap_or(usize::MAX));
     room.next_look.store(if free < NEAR_BYTES { (now + BETWEEN_LOOKS).0 } else { u64::MAX }, Relaxed);
     let beside_keys = room.limit.load(Relaxed).saturating_sub(shared.settings().engine.maxmemory);
     let needs_holes = free < (beside_keys / 2).max(2 * RESERVE_BYTES)
@@ -104,16 +110,15 @@ fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
     }
 }
 
-/// Keys may grow only by what is free. No key is evicted for requests, queries, replies and slow replicas, which give way by themselves.
+/// By how much keys must stay below `maxmemory` to fit the process together with their holes. Resident memory cannot tell: it also has
+/// what requests, queries and replies take for a moment, and no key is evicted for these.
 fn lost_bytes<E: Env>(shared: &Shared<E>) -> u64 {
-    let (keyspace, limit) = (&shared.engine.keyspace, shared.room.limit.load(Relaxed));
-    let free = limit.saturating_sub(process::anonymous_bytes().unwrap_or(0));
-    super::queries::renew(shared);
-    let of_clients =
-        keyspace.query_share().used() + shared.clients.upload_bytes() + shared.room.replies.claimed();
-    let passing = shared.feed.surplus_bytes() + shared.room.uploads.running_bytes() + of_clients as u64;
-    let available = keyspace.used_bytes() + usage::counted(shared) + passing + free;
-    (shared.settings().engine.maxmemory + reserve_bytes(limit)).saturating_sub(available)
+    let (slab, limit) = (slab::usage(), shared.room.limit.load(Relaxed));
+    let allocator = shared.env.allocator();
+    let holes = slab.span_bytes.saturating_sub(slab.object_bytes)
+        + allocator.map_or(0, |(_, memory)| memory.active.saturating_sub(memory.allocated));
+    (shared.settings().engine.maxmemory + holes + EMPTY_SERVER_BYTES + reserve_bytes(limit))
+        .saturating_sub(limit)
 }
 
 /// What keys leave of the process's limit.
@@ -133,8 +138,9 @@ fn free_bytes<E: Env>(shared: &Shared<E>) -> u64 {
         return u64::MAX;
     }
     let slab = slab::usage();
-    let used =
-        usage::used_bytes(shared, &Overhead::of(shared)) + slab.span_bytes.saturating_sub(slab.object_bytes);
+    let used = usage::used_bytes(shared, &Overhead::of(shared))
+        + shared.engine.keyspace.query_share().used() as u64
+        + slab.span_bytes.saturating_sub(slab.object_bytes);
     if used < limit / 2 {
         return limit - used;
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Choice: queries and replies that took the memory have mostly ended by then.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A leader always gets so much for its request. Choice: with it a client can still delete many keys.
-const SMALL_BYTES: u64 = 1 << 20;
+pub(crate) const SMALL_BYTES: u64 = 1 << 20;
 
 /// A request must bring so much in [`PATIENCE`] to keep its claim. Choice: a slow mobile network brings more.
 const PROGRESS_BYTES_MIN: u64 = 32 << 10;
@@ -32,8 +32,6 @@ struct State {
     reserve: u64,
     /// Claimed, and not read yet.
     promised: u64,
-    /// Of requests that run on other threads.
-    running: u64,
     leader: Option<u64>,
     /// Ids of clients.
     waiting: VecDeque<(u64, Waker)>,
@@ -53,22 +51,6 @@ pub(crate) struct Upload {
     progress: Option<(Mono, u64)>,
 }
 
-/// A request that has left its connection for another thread. It counts until this is dropped.
-pub(crate) struct RunningRequest(Arc<Uploads>, u64);
-
-impl RunningRequest {
-    pub fn new(uploads: Arc<Uploads>, bytes: u64) -> RunningRequest {
-        uploads.lock().running += bytes;
-        RunningRequest(uploads, bytes)
-    }
-}
-
-impl Drop for RunningRequest {
-    fn drop(&mut self) {
-        self.0.lock().running -= self.1;
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Granted,
@@ -85,10 +67,6 @@ impl Uploads {
         let mut state = self.lock();
         (state.room, state.reserve) = (free.saturating_sub(state.promised), reserve);
         state.room
-    }
-
-    pub fn running_bytes(&self) -> u64 {
-        self.lock().running
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -12,7 +12,7 @@ use crate::client::message::Message;
 use crate::client::pubsub::Subscriptions;
 use crate::client::registry::{Client, Door, UNCLAIMED_INPUT_BYTES};
 use crate::env::Env;
-use crate::memory::uploads::{ARGUMENT_BYTES, RunningRequest, Upload};
+use crate::memory::uploads::{ARGUMENT_BYTES, Upload};
 use crate::peer::compression::Decompressor;
 use crate::route::answer::Routed;
 use crate::shared::held_replies::Released;
@@ -146,8 +146,6 @@ pub struct Connection<E: Env> {
     aside_bytes: Cell<usize>,
     /// The memory of the long request that is on its way.
     pub(super) upload: RefCell<Option<Box<Upload>>>,
-    /// That of its command on the side thread.
-    pub(super) running: Cell<Option<RunningRequest>>,
     /// It reads nothing behind a command that waits, since memory is short.
     is_read_deferred: Cell<bool>,
     /// How far `input` was parsed.
@@ -234,7 +232,6 @@ impl<E: Env> Connection<E> {
             aside: RefCell::default(),
             aside_bytes: Cell::new(0),
             upload: RefCell::default(),
-            running: Cell::new(None),
             is_read_deferred: Cell::new(false),
             partial: RefCell::default(),
             has_deferred: Cell::new(false),

@@ -97,6 +97,9 @@ impl<E: Env> Executor<E> {
 
     /// Ends a command that has its reply: looks at the lease, and tells COMMANDLOG and HOTKEYS.
     pub fn finish(&mut self, state: &BatchState, call: &Call, outcome: &Outcome, done: &mut Done) {
+        if done.reply.is_cut() {
+            super::reply::refuse_cut_read(&done.session, call.spec, &mut done.reply, 0);
+        }
         (done.term, done.is_void) = (state.term, state.has_lost_lease(&self.shared));
         done.is_last = !matches!(outcome, Outcome::Done);
         if matches!(outcome, Outcome::Blocked(_) | Outcome::Later) && done.errand.is_none() {
@@ -126,7 +129,6 @@ impl<E: Env> Worker<E> {
             return crate::observe::monitor::end_monitoring(&self.shared, done.client);
         };
         connection.is_long_command.set(false);
-        connection.running.set(None);
         let mut session = connection.session.borrow_mut();
         done.session.hand_over(&mut session);
         if connection.phase() != Phase::Waiting {

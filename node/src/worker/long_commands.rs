@@ -415,7 +415,6 @@ impl<E: Env> Worker<E> {
         let spans = batch.own_spans(item).collect();
         session.hand_over(&mut lent);
         connection.begin_long_command();
-        self.count_running(connection, raw.len(), item.args(&batch.spans).len());
         long_commands
             .send(self, LongCommand { client, spec, raw, spans, session: lent, is_postponed: false });
         Outcome::Later

@@ -204,6 +204,16 @@ impl<E: Env> Worker<E> {
     }
 }
 
+/// Puts an error in the place of a read's reply that begins at `start` and has found no memory, if that would close the link which a
+/// router's clients share. The error would not be true of a write.
+#[cold]
+pub(super) fn refuse_cut_read(session: &engine::Session, spec: &engine::Spec, out: &mut Reply, start: usize) {
+    if session.marks_refusals && spec.has(engine::spec::flag::READONLY) {
+        out.truncate(start);
+        out.error("OOM the reply is larger than the memory that the server has left.");
+    }
+}
+
 /// A router's link carries the replies of many clients. The router applies the limit to each of them.
 #[inline]
 pub(super) fn output_limit(session: &engine::Session, settings: &NodeSettings) -> OutputLimit {

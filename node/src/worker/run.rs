@@ -4,7 +4,7 @@ use super::batch::{ArgList, Batch, Group, Item};
 use super::connection::{Connection, Phase, TURN_REPLY_BYTES};
 use super::host::NodeHost;
 use super::long_commands::{self, Choice, LongCommands};
-use super::reply::output_limit;
+use super::reply::{output_limit, refuse_cut_read};
 use super::sampler::Sampler;
 use super::scripts::GateMode;
 use super::staging::runs_beside_stage;
@@ -295,6 +295,9 @@ impl<E: Env> Worker<E> {
             self.put_off(connection, batch, group.items.start + result.ran..end);
         }
         self.reply(core, connection, batch_state, written, &result);
+        if !result.is_plain {
+            self.limit_transaction(connection);
+        }
         has_run_all
     }
 
@@ -388,6 +391,11 @@ impl<E: Env> Worker<E> {
                 is_ready = connection.is_ready();
             } else {
                 ran_plain = item.spec;
+            }
+            if out.is_cut()
+                && let Some(spec) = item.spec
+            {
+                refuse_cut_read(session, spec, out, before);
             }
             let bytes = (item.raw.len as usize, out.total_len_since(before));
             if bytes.0.max(bytes.1) >= large_bytes {

@@ -2,10 +2,9 @@
 
 use super::Worker;
 use super::connection::{Connection, Phase};
-use crate::client::registry::UNCLAIMED_INPUT_BYTES;
 use crate::env::Env;
 use crate::memory::room;
-use crate::memory::uploads::{ARGUMENT_BYTES, Admission, RunningRequest, Upload};
+use crate::memory::uploads::{Admission, SMALL_BYTES, Upload};
 use crate::shared::tallies::Tally;
 use engine::execute::session::Face;
 use std::sync::atomic::Ordering::Relaxed;
@@ -48,11 +47,13 @@ impl<E: Env> Worker<E> {
         }
     }
 
-    /// A request leaves for the side thread. No key is to be evicted for its memory.
-    pub(super) fn count_running(&self, connection: &Connection<E>, bytes: usize, arguments: usize) {
-        let bytes = bytes + arguments * ARGUMENT_BYTES;
-        if bytes > UNCLAIMED_INPUT_BYTES {
-            connection.running.set(Some(RunningRequest::new(self.shared.room.uploads.clone(), bytes as u64)));
+    /// Ends a client whose queued transaction takes the last memory of the process. It has grown by one read since the last look.
+    #[inline]
+    pub(super) fn limit_transaction(&self, connection: &Connection<E>) {
+        let bytes = connection.client.multi_bytes.load(Relaxed) as u64;
+        if bytes > SMALL_BYTES && self.needs_claim(connection, 0) && room::is_short(&self.shared) {
+            engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
+            self.refuse_input(connection, bytes);
         }
     }
 

@@ -610,7 +610,9 @@ fn run_placed(
     {
         // A second system's reply is compared with it.
         keys.unlocked_reply.take().into_iter().for_each(|write| write(out));
-        mirror::tell(context, &mut keys, spec, args, &out.since(start), slots);
+        if !out.is_cut() {
+            mirror::tell(context, &mut keys, spec, args, &out.since(start), slots);
+        }
     }
     if session.is_watched() {
         remember(context, session, &mut keys, spec, args);

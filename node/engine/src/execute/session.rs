@@ -552,6 +552,12 @@ impl Multi {
         self.bytes += args.iter().map(|a| a.len()).sum::<usize>();
         self.queue.push((spec, args.iter().map(|a| a.to_vec()).collect()));
     }
+    /// The arguments with their lists, and the room that these leave to grow.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> usize {
+        const ARGUMENT_BYTES: usize = size_of::<Vec<u8>>() + 16;
+        self.bytes + self.args * ARGUMENT_BYTES + self.queue.capacity() * size_of::<(&Spec, Vec<Vec<u8>>)>()
+    }
     /// The slots of all keys, ascending and each once.
     pub fn slots(&self) -> SmallVec<[Slot; 4]> {
         super::locks::ascending(self.slots.iter().copied())

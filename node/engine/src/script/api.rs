@@ -2,7 +2,7 @@
 
 use super::debug::Debugger;
 use super::direct::{self, Results, Seen, Stack, Step, Stop};
-use super::native;
+use super::native::{self, Server};
 use mlua::{IntoLua, Lua, Table, Value};
 use sha1::{Digest, Sha1};
 use std::cell::{Cell, OnceCell, RefCell};
@@ -27,15 +27,15 @@ const fn number(digits: &str) -> i64 {
     number
 }
 
-/// Lines of `redis.log` that are kept until the script ends; more are dropped, so that no script fills the memory.
+/// Lines of `redis.log` that a library may write while it loads. They are kept until a function has run.
 const LOG_LINES_MAX: usize = 1000;
 
 /// Levels of `redis.log`, from debug to warning.
 pub type LogLine = (u8, Vec<u8>);
 
 /// What functions of the sandbox know of the script that runs.
-#[derive(Debug)]
 pub struct State {
+    pub server: Rc<Server>,
     pub is_running: Cell<bool>,
     /// The script asked for RESP3.
     pub is_resp3: Cell<bool>,
@@ -49,6 +49,7 @@ pub struct State {
 impl Default for State {
     fn default() -> State {
         State {
+            server: Rc::default(),
             is_running: Cell::new(false),
             is_resp3: Cell::new(false),
             log: RefCell::default(),
@@ -126,7 +127,7 @@ pub fn server(lua: &Lua, redis: &Table) -> mlua::Result<Table> {
 }
 
 /// The table `redis`. `server` must live as long as the interpreter.
-pub fn redis(lua: &Lua, state: &Rc<State>, server: &native::Server, is_eval: bool) -> mlua::Result<Table> {
+pub fn redis(lua: &Lua, state: &Rc<State>, server: &Server, is_eval: bool) -> mlua::Result<Table> {
     let redis = common(lua, state)?;
     let outside = "ERR redis.call/pcall can only be called inside a script invocation";
     add(&redis, lua, "call", native::call(lua, server, native::CALL, true, outside)?)?;
@@ -186,9 +187,10 @@ fn log(args: &mut Stack, _: &mut Results, state: &State) -> Result<(), Stop> {
     for index in 1..args.args() {
         words.extend(args.arg(index)?.bytes());
     }
-    let mut lines = state.log.borrow_mut();
-    if lines.len() < LOG_LINES_MAX {
-        lines.push((level as u8, words.join(&b' ')));
+    let line = words.join(&b' ');
+    let is_written = state.server.serve(native::LOG, Some(&[&[level as u8], &line])).is_some();
+    if !is_written && state.log.borrow().len() < LOG_LINES_MAX {
+        state.log.borrow_mut().push((level as u8, line));
     }
     Ok(())
 }

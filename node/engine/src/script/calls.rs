@@ -140,6 +140,10 @@ impl Run<'_, '_> {
             Some([]) => {
                 ("ERR Please specify at least one argument for this redis lib call".into(), Served::Uncounted)
             }
+            Some([[level], line]) if what == native::LOG => {
+                self.context.host.log(*level, line);
+                return Some(Served::Uncounted);
+            }
             Some(args) if what == native::CHECK => match self.acl_check(args, out) {
                 Ok(()) => return Some(Served::Uncounted),
                 Err(text) => (text.into(), Served::Uncounted),
@@ -523,7 +527,7 @@ impl Run<'_, '_> {
                 return Err(Refusal::End(End::Killed));
             }
             self.has_written = true;
-            self.vm.watch().memory.stop_refusing();
+            self.vm.watch().memory.begin_writing();
         }
         Ok(())
     }

@@ -64,6 +64,15 @@ fn push_rounded(text: &mut NumberText, size: f64, precision: usize) {
 // SAFETY: nothing else has this name.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn shoal_lua_write_number(number: f64, text: *mut u8) -> usize {
+    if number > 0.0 && f64::from(number as u32) == number {
+        let (mut rest, len) = (number as u32, (number as u32).ilog10() as usize + 1);
+        for at in (0..len).rev() {
+            // SAFETY: as the caller's. There are at most ten digits.
+            unsafe { text.add(at).write(b'0' + (rest % 10) as u8) };
+            rest /= 10;
+        }
+        return len;
+    }
     let written = format_g(number, 14);
     // SAFETY: as the caller's.
     unsafe { text.copy_from_nonoverlapping(written.as_ptr(), written.len()) };

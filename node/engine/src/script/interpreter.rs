@@ -103,7 +103,7 @@ impl Interpreter {
         let watch = Rc::<Watch>::default();
         direct::attach(&lua, watch.clone())?;
         let state = Rc::<State>::default();
-        let server = Rc::<Server>::default();
+        let server = state.server.clone();
         let tostring: Function = lua.globals().raw_get("tostring")?;
         let math: Table = lua.globals().raw_get("math")?;
         api::random(&lua, &math, &state)?;

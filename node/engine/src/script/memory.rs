@@ -2,7 +2,7 @@
 //!
 //! Lua's allocator knows one limit. So that limit follows the share's room, at the start of a script and at each look at the watch.
 //!
-//! Invariant: a script that has written is refused nothing for what others take. It would be left half done.
+//! Invariant: a script that has written is refused only what the process does not have. It would be left half done.
 
 use super::limits::{BYTES_MAX, MEMORY_MAX};
 use mlua::state::{GcIncParams, GcMode};
@@ -29,9 +29,18 @@ pub(super) struct Memory {
     /// What was left after the last full collection.
     kept: Cell<usize>,
     claimed: Cell<usize>,
-    may_refuse: Cell<bool>,
+    bound: Cell<Bound>,
     /// By how much the allocator's limit is below [`MEMORY_MAX`].
     lowered: Cell<usize>,
+}
+
+/// What limits the script that runs, beside [`MEMORY_MAX`].
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Bound {
+    #[default]
+    Nothing,
+    Share,
+    Process,
 }
 
 impl std::fmt::Debug for Memory {
@@ -52,26 +61,33 @@ impl Memory {
     /// A script begins. `may_refuse`: false for one that a primary has run.
     #[inline]
     pub fn begin(&self, share: &Arc<Share>, may_refuse: bool) {
-        self.may_refuse.set(may_refuse);
+        self.bound.set(if may_refuse { Bound::Share } else { Bound::Nothing });
         if self.share.get_or_init(|| share.clone()).room() < MEMORY_MAX {
             self.follow_share();
         }
     }
 
-    /// The script has begun to write, or has ended.
     #[inline]
-    pub fn stop_refusing(&self) {
-        self.may_refuse.set(false);
-        self.lower_to(MEMORY_MAX);
+    pub fn begin_writing(&self) {
+        if self.bound.get() == Bound::Share {
+            self.bound.set(Bound::Process);
+            // The process has at least the room of the share.
+            if self.is_lowered() {
+                self.follow_share();
+            }
+        }
     }
 
     /// Claims what the script has taken since the last look, and leaves it the room that the share has now.
     pub fn follow_share(&self) {
         let Some(share) = self.share.get() else { return };
         self.claim(self.used().saturating_sub(self.free()));
-        if self.may_refuse.get() {
-            self.lower_to((self.free() + self.claimed.get()).saturating_add(share.room()).min(MEMORY_MAX));
-        }
+        let room = match self.bound.get() {
+            Bound::Nothing => return,
+            Bound::Share => share.room(),
+            Bound::Process => share.room().max(share.hard_room()),
+        };
+        self.lower_to((self.free() + self.claimed.get()).saturating_add(room).min(MEMORY_MAX));
     }
 
     /// The allocator's limit is the share's doing.
@@ -109,7 +125,8 @@ impl Memory {
     /// memory and would fail its next scripts.
     #[inline]
     pub fn end(&self, lua: &Lua) -> bool {
-        self.stop_refusing();
+        self.bound.set(Bound::Nothing);
+        self.lower_to(MEMORY_MAX);
         let mut is_usable = true;
         if lua.used_memory() > (self.free() - FREE_BYTES / 2).min(MEMORY_MAX / 2) {
             is_usable = lua.gc_collect().is_ok() && lua.used_memory() < MEMORY_MAX / 2;
@@ -209,6 +226,15 @@ mod tests {
         (0..10).for_each(|_| _ = runner.run(&format!("RPUSH list {element}")));
         let script = "return redis.pcall('LRANGE', 'list', 0, -1).err";
         assert!(runner.eval(script).contains("maxmemory-queries"), "{}", runner.eval(script));
+    }
+
+    #[test]
+    fn a_script_that_has_written_gets_no_more_than_the_process_has() {
+        let mut runner = runner_with_share(4 << 20);
+        runner.engine.keyspace.query_share().set_hard_ceiling(16 << 20);
+        let reply = runner.eval(&format!("redis.call('SET', 'k', 'v') {TAKES_40_MB}"));
+        assert!(reply.starts_with("-OOM"), "{reply}");
+        assert_eq!(runner.run("GET k"), "$1\r\nv\r\n");
     }
 
     #[test]

@@ -78,7 +78,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use storage::meter::Share;
 
-/// An interpreter for scripts is dropped only if it keeps more than this. Choice: the compiled scripts of a large job queue take less.
+/// An interpreter that is in use is dropped only if it keeps more than this. Choice: the compiled scripts of a large job queue take less.
 const KEPT_BYTES: usize = 1 << 20;
 
 /// What all workers share of scripts.

@@ -19,9 +19,11 @@ use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_void};
 use std::ptr::NonNull;
 
-/// What a script asks for: a command, or whether one may be called.
+/// What a script asks for: a command, whether one may be called, or a line in the log.
 pub const CALL: i32 = 1;
 pub const CHECK: i32 = 2;
+/// Its arguments are one byte with the level, and the text.
+pub const LOG: i32 = 3;
 
 /// Instructions between two looks at whether the script was killed. Redis has 100 000; but functions in C that take long are
 /// one instruction each, and so many of them would be an hour.

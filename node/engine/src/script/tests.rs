@@ -59,6 +59,8 @@ fn replies_become_values() {
     assert_eq!(r.eval("return redis.call('hgetall','h')[1]"), "$1\r\na\r\n");
     assert_eq!(r.eval("return redis.call('set','k','v').ok"), "$2\r\nOK\r\n");
     assert_eq!(r.eval("return tostring(redis.call('get','none'))"), "$5\r\nfalse\r\n");
+    let numbers = r.eval("return table.concat({0, 9, 10, 4294967295, 4294967296, -7, 0.5}, ' ')");
+    assert_eq!(numbers, "$35\r\n0 9 10 4294967295 4294967296 -7 0.5\r\n");
     assert_eq!(r.eval("redis.setresp(3) return redis.call('hgetall','h').map.a"), "$1\r\n1\r\n");
     assert_eq!(r.eval("redis.setresp(3) return redis.call('zscore','z','m').double * 2"), ":3\r\n");
     assert_eq!(r.eval("redis.setresp(3) return type(redis.call('get','none'))"), "$3\r\nnil\r\n");
