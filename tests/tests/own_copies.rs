@@ -292,6 +292,19 @@ fn a_replica_keeps_its_data_if_it_cannot_load_the_snapshot() {
 }
 
 #[test]
+fn a_replica_keeps_its_functions_if_a_shoal_has_more_databases() {
+    let (primary, replica) = (Server::shoal(&["--databases", "64"]), Server::shoal(&[]));
+    let mut writer = primary.client();
+    writer.ok("SELECT 40");
+    writer.ok("SET k v");
+    let library = "#!lua name=kept\nredis.register_function{function_name='one', callback=function() return 1 end, flags={'no-writes'}}";
+    replica.client().try_call(&["FUNCTION", "LOAD", library]).unwrap();
+    replica.client().ok(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
+    eventually("the snapshot is refused", || replica.log().contains("raise 'databases'"));
+    assert_eq!(replica.run("FCALL_RO one 0"), "1");
+}
+
+#[test]
 fn a_file_whose_indexes_cannot_be_read_stops_the_start_unless_they_may_be_skipped() {
     let mut server = Server::stopped();
     std::fs::write(server.dir.join("dump.rdb"), NEWER_INDEXES).unwrap();

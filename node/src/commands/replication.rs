@@ -142,6 +142,11 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         cx.out.int(start.0 as i64);
         return Ok(HostOutcome::Done);
     }
+    if cx.args.len() == 3 && cx.is_word(1, replica::state::DATABASES_OPTION) {
+        let databases = cx.shared().engine.keyspace.databases();
+        cx.out.int(databases.into());
+        return Ok(HostOutcome::Done);
+    }
     if cx.args.len() == 3 && cx.is_word(1, replica::state::LEVEL_OPTION) {
         return replconf_level(cx);
     }

@@ -233,6 +233,12 @@ async fn introduce<E: Env>(
     replconf(wire, &[b"REPLCONF", b"version", version.as_bytes()]).await?;
     let level = exchange_levels(wire).await?;
     shared.replication.state().link.level = level;
+    let mut databases = None;
+    if level.is_some() && !shared.settings().is_cluster {
+        wire.command(&[b"REPLCONF", super::state::DATABASES_OPTION.as_bytes(), b"?"]).await?;
+        databases = wire.line().await?.strip_prefix(':').and_then(|number| number.parse().ok());
+    }
+    shared.replication.state().link.databases = databases;
     if let Some(node) = target.node {
         let words = [node.to_string(), target.generation.to_string(), target.tenure.to_string()];
         let [node, generation, tenure] = words.each_ref().map(|w| w.as_bytes());

@@ -103,8 +103,7 @@ async fn by_file<E: Env>(
     let say_failed = |error: &LinkEnd| {
         tracing::warn!("Failed trying to load the MASTER synchronization DB from disk: {error}");
     };
-    let is_other_server = !shared.settings().is_cluster && shared.replication.state().link.level.is_none();
-    if is_other_server && !shared.engine.keyspace.is_empty() {
+    if needs_trial(shared) {
         tracing::info!("MASTER <-> REPLICA sync: Checking the snapshot before the old data are flushed");
         let mut trial = TrialLoad::new(shared);
         read_file(shared, wire, &file, |piece, is_last| trial.push(piece, is_last))
@@ -123,6 +122,16 @@ async fn by_file<E: Env>(
         keep(shared, file).await;
     }
     loading.finish(&loader, history)
+}
+
+/// Whether the node has something to lose, and its primary may send what it cannot load.
+fn needs_trial<E: Env>(shared: &Shared<E>) -> bool {
+    let (engine, databases) = (&shared.engine, shared.replication.state().link.databases);
+    let has_data =
+        !engine.keyspace.is_empty() || engine.search.is_on() || engine.scripts.libraries.set().bytes() > 0;
+    has_data
+        && !shared.settings().is_cluster
+        && databases.is_none_or(|count| count > engine.keyspace.databases())
 }
 
 /// `take` gets the pieces of the file, and whether each is the last.

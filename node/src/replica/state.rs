@@ -119,6 +119,9 @@ pub(crate) const LEVEL_OPTION: &str = "shoal-level";
 /// `REPLCONF shoal-term-start ?` is answered with [`State::term_start`].
 pub(crate) const TERM_START_OPTION: &str = "shoal-term-start";
 
+/// `REPLCONF shoal-databases ?` is answered with the directive `databases`.
+pub(crate) const DATABASES_OPTION: &str = "shoal-databases";
+
 /// What a replica says of itself before it asks for the stream.
 #[derive(Clone, Debug, Default)]
 pub struct Greeting {
@@ -178,6 +181,8 @@ pub(super) struct LinkState {
     pub(super) sync_read: u64,
     /// Of the primary, as the last handshake has shown it.
     pub(super) level: Option<FeatureLevel>,
+    /// The same, outside of a cluster. `None`: it is another server, or an older release.
+    pub(super) databases: Option<u16>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
