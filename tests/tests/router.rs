@@ -544,6 +544,57 @@ fn wait_never_confirms_a_write_whose_primary_was_replaced() {
     assert_eq!([client.run("WAIT 1 0"), confirmed.run("WAIT 1 0")], ["1", "1"]);
 }
 
+/// One shard with two replicas.
+fn one_shard() -> Vec<ClusterNode> {
+    tests::Cluster::new().replicas(2).args(&["--cluster-node-timeout", "15000"]).start()
+}
+
+#[test]
+fn wait_at_the_only_primary_covers_a_transaction_after_watch() {
+    let nodes = one_shard();
+    let mut client = Client::connect(nodes[0].open_router()).expect("the router listens");
+    nodes[2].server.freeze();
+    for wait in [&["WAIT 2 50"][..], &["MULTI", "WAIT 2 0", "EXEC"]] {
+        for line in ["WATCH a", "MULTI", "INCR a", "EXEC"] {
+            client.ok(line);
+        }
+        let count = wait.iter().map(|line| client.run(line)).last().unwrap();
+        assert!(count == "0" || count == "1", "{count}");
+    }
+    nodes[2].server.signal(libc::SIGCONT);
+    assert_eq!(client.run("WAIT 2 0"), "2");
+}
+
+#[test]
+fn wait_in_one_shard_tells_confirmed_writes_from_others_after_a_failover() {
+    let nodes = one_shard();
+    let [mut confirmed, mut in_doubt] = [0, 1].map(|at| Client::connect(nodes[at].open_router()).unwrap());
+    confirmed.ok("SET a 0");
+    assert_eq!(confirmed.run("WAIT 2 0"), "2");
+    in_doubt.ok("SET a 1");
+    nodes[1].insist("CLUSTER FAILOVER");
+    nodes[0].waits_for_its_primary();
+    confirmed.ok("SET a 2");
+    assert_eq!(confirmed.run("WAIT 2 0"), "2");
+    assert_eq!(in_doubt.run("WAIT 1 0"), "0");
+}
+
+#[test]
+fn client_unblock_ends_a_wait_at_another_node() {
+    let nodes = one_shard();
+    let port = nodes[1].open_router();
+    let [mut client, mut other] = [port; 2].map(|port| Client::connect(port).expect("the router listens"));
+    let id = client.run("CLIENT ID");
+    client.ok("SET a 1");
+    assert_eq!(client.run("WAIT 2 0"), "2");
+    for (how, reply) in [("TIMEOUT", "2"), ("ERROR", "UNBLOCKED client unblocked via CLIENT UNBLOCK")] {
+        client.send(&["WAIT", "3", "0"]).unwrap();
+        tests::eventually("it is unblocked", || other.run(&format!("CLIENT UNBLOCK {id} {how}")) == "1");
+        assert_eq!(client.receive_text(), reply);
+    }
+    assert_eq!(client.run("GET a"), "1");
+}
+
 #[test]
 fn a_slot_changes_its_owner_when_the_targets_replica_has_the_keys() {
     let pair = Pair::start();

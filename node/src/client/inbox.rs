@@ -86,6 +86,7 @@ pub struct Past {
     /// Primaries that have its writes, as the router's `Routed::written` has them.
     pub written: Vec<(proto::NodeId, proto::Epoch)>,
     pub written_here: u64,
+    pub has_sent_write: bool,
     pub has_used_keys: bool,
     pub reads_at_primary: bool,
 }

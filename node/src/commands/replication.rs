@@ -393,13 +393,20 @@ fn wait_for<E: Env>(cx: &mut HostCx<E>, needed: Tally, timeout_ms: u64) -> Outco
         _ => cx.session.written,
     };
     let wait = replica::Wait { offset: Offset(written), needed, timeout_ms, may_wait: !cx.is_nested() };
-    match replica::wait_for_copies(cx.shared(), cx.session.id, &wait) {
-        Some(tally) => {
-            replica::write_tally(tally, cx.out);
-            Ok(HostOutcome::Done)
-        }
-        None => Ok(HostOutcome::Later),
+    let connection = cx.host.connection.filter(|_| wait.may_wait && cx.session.face == Face::OneServer);
+    let routed = connection.and_then(|connection| connection.routing());
+    if let Some(routed) = routed {
+        routed.begin_wait();
     }
+    let Some(tally) = replica::wait_for_copies(cx.shared(), cx.session.id, &wait) else {
+        return Ok(HostOutcome::Later);
+    };
+    let start = cx.out.len();
+    replica::write_tally(tally, cx.out);
+    if let Some(routed) = routed {
+        routed.end_wait(&cx.out.since(start));
+    }
+    Ok(HostOutcome::Done)
 }
 
 pub static COMMANDS: &[Command] = &[

@@ -11,10 +11,11 @@ use crate::client::inbox::Past;
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
+use engine::Session;
 use engine::Spec;
 use engine::execute::away::Join;
 use proto::view::Role;
-use proto::{ClusterView, Epoch, Mono, NodeId, ShardId, Slot};
+use proto::{ClusterView, Epoch, Mono, NodeId, Offset, ShardId, Slot};
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -49,6 +50,8 @@ pub struct Routed<E: Env> {
     last_write: Cell<u64>,
     /// [`engine::Session::written`] when it was last looked at.
     written_here: Cell<u64>,
+    /// It has written over a link, maybe to this node, and [`engine::Session::written`] does not show that yet.
+    has_sent_write: Cell<bool>,
     /// [`engine::Session::users_epoch`] of `links`.
     pub users_epoch: Cell<u64>,
     /// Number of the last answer that was waited for.
@@ -359,6 +362,7 @@ impl<E: Env> Default for Routed<E> {
             bytes: Cell::new(0),
             last_write: Cell::new(0),
             written_here: Cell::new(0),
+            has_sent_write: Cell::new(false),
             users_epoch: Cell::new(0),
             last: Cell::new(0),
             seen: Cell::default(),
@@ -417,8 +421,30 @@ impl<E: Env> Routed<E> {
     /// Notes writes that have run at this node since the last look, on whichever thread. `written`: see [`engine::Session::written`].
     pub fn note_written_here(&self, view: &ClusterView, written: u64) {
         if self.written_here.replace(written) != written {
-            self.writes_at(view, view.myself);
+            self.note_term(view, view.myself);
         }
+    }
+    /// F15: lets a WAIT that runs here cover what the client has sent over links, as a transaction after WATCH always is.
+    #[inline]
+    pub fn cover_sent_writes(
+        &self,
+        view: &ClusterView,
+        session: &RefCell<Session>,
+        end: impl Fn() -> Offset,
+    ) {
+        if self.has_sent_write.get() && !self.is_awaiting() {
+            let written = &mut session.borrow_mut().written;
+            self.note_written_here(view, *written);
+            *written = end().0.max(*written);
+            self.written_here.set(*written);
+            self.has_sent_write.set(false);
+        }
+    }
+    /// F15: whether the only primary, which is this node, can answer WAIT. It cannot for a write that an earlier one has not confirmed.
+    pub fn can_wait_here(&self, view: &ClusterView, written: u64) -> bool {
+        self.note_written_here(view, written);
+        let own = (view.myself, view.me().config_epoch);
+        self.written.borrow().iter().all(|write| write.1 == ANY_TERM || *write == own)
     }
     /// F2: when something else decides, or while some are sent again, a command could overtake those before it.
     fn is_unsteady(&self, seen: Seen) -> bool {
@@ -452,8 +478,12 @@ impl<E: Env> Routed<E> {
         self.last.set(self.last.get() + 1);
         self.last.get()
     }
-    /// It writes at this primary.
+    /// It sends a write to this primary.
     pub fn writes_at(&self, view: &ClusterView, node: NodeId) {
+        self.has_sent_write.set(true);
+        self.note_term(view, node);
+    }
+    fn note_term(&self, view: &ClusterView, node: NodeId) {
         if self.has_waited_in_vain() {
             self.forget_terms();
         }
@@ -469,7 +499,7 @@ impl<E: Env> Routed<E> {
     /// The primaries that a WAIT asks: all that have what the client wrote. `None`: one of them has been replaced since, and it is not known
     /// what its successor has.
     pub fn take_written(&self, view: &ClusterView) -> Option<Vec<NodeId>> {
-        self.last_wait.set(LastWait::UnderWay);
+        self.begin_wait();
         let mut written = self.written.borrow_mut();
         written
             .retain(|(id, term)| *term != ANY_TERM || view.node(id).is_some_and(|node| node.serves_slots()));
@@ -482,13 +512,22 @@ impl<E: Env> Routed<E> {
     pub(super) fn has_waited_in_vain(&self) -> bool {
         self.last_wait.get() == LastWait::Failed
     }
-    /// A WAIT runs alone, so the next reply is its own. The number of replicas comes last, also for WAITAOF.
-    fn note_reply_to_wait(&self, reply: &[u8]) {
+    /// A WAIT runs alone, so the next reply is its own.
+    pub fn begin_wait(&self) {
+        self.last_wait.set(LastWait::UnderWay);
+    }
+    /// Takes note of a reply if it is that of a WAIT, and says whether it is. The number of replicas comes last, also for WAITAOF.
+    #[inline]
+    pub fn end_wait(&self, reply: &[u8]) -> bool {
+        if self.last_wait.get() != LastWait::UnderWay {
+            return false;
+        }
         if reply.starts_with(b"-") || reply.ends_with(b":0\r\n") {
             self.last_wait.set(LastWait::Failed);
         } else {
             self.forget_terms();
         }
+        true
     }
     fn forget_terms(&self) {
         self.last_wait.set(LastWait::None);
@@ -505,11 +544,13 @@ impl<E: Env> Routed<E> {
         Past {
             written: self.written.borrow().clone(),
             written_here: self.written_here.get(),
+            has_sent_write: self.has_sent_write.get(),
             has_used_keys: self.has_used_keys.get(),
             reads_at_primary: self.reads_at_primary(),
         }
     }
     pub fn go_on_from(&self, past: Past) {
+        self.has_sent_write.set(past.has_sent_write);
         self.written.replace(past.written);
         self.written_here.set(past.written_here);
         self.has_used_keys.set(past.has_used_keys);
@@ -553,16 +594,14 @@ impl<E: Env> Worker<E> {
             return;
         }
         let routed = connection.routed();
-        if routed.last_wait.get() == LastWait::UnderWay {
-            routed.note_reply_to_wait(&reply);
-        }
+        let is_of_wait = routed.end_wait(&reply);
         if routed.lacks_place.take() {
             connection.await_answer(answer.number, self.released());
             self.invalidate_blocked_read(&connection);
         }
-        if matches!(answer.kind, Kind::Wait(_)) {
+        if is_of_wait || matches!(answer.kind, Kind::Wait(_)) {
             connection.client.waits_away.store(false, Ordering::Relaxed);
-            let unblocked = routed.unblocked.take().filter(|_| is_nil(&reply));
+            let unblocked = routed.unblocked.take().filter(|_| is_of_wait || is_nil(&reply));
             if let Some(ended) = proto::lock(&connection.client.remote_wait_ended).take() {
                 _ = ended.send(unblocked.is_some());
             }

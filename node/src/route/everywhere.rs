@@ -16,6 +16,7 @@ use proto::resp::encode_command;
 use proto::view::{NodeView, Role};
 use proto::{ClusterView, FeatureLevel};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 const EVENTS: &[u8] = b"notify-keyspace-events";
 const REPLACED: &[u8] = b"-ERR A primary was replaced after this connection wrote to it. The write may be lost: check it, or write again\r\n";
@@ -114,6 +115,7 @@ impl<E: Env> Worker<E> {
         if nodes.is_empty() {
             nodes.push(view.my_primary());
         }
+        answer.connection.client.waits_away.store(true, Ordering::Relaxed);
         let asked: Vec<(To, &[u8])> = nodes.iter().map(|node| (To::Node(*node), raw)).collect();
         self.send_to_all(view, &asked, Join::Min, nobody, Answer { is_read: true, ..answer });
     }

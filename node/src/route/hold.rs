@@ -225,7 +225,8 @@ impl<E: Env> Worker<E> {
             match target {
                 // What it watched is forgotten, as if it had changed (F9).
                 _ if to == To::Watched || is_unblocked => {
-                    self.answered(unrun.answer, connection.nil(), answered)
+                    let reply = unrun.answer.stand_in().unwrap_or(connection.nil());
+                    self.answered(unrun.answer, reply, answered)
                 }
                 Some(node) if !is_over => self.send_anew(view, node, unrun, answered),
                 _ if lacks_subscribers => self.answered(unrun.answer, UNCOUNTED, answered),

@@ -481,8 +481,16 @@ impl<E: Env> Connection<E> {
                         continue;
                     }
                     if self.is_called_off() {
-                        worker.unblock(self, false, None);
-                        continue;
+                        if self.client.claim_wait() {
+                            worker.unblock(self, false, None);
+                            continue;
+                        }
+                        if self.is_postponed.get()
+                            && let Some(count) = crate::replica::end_wait(&worker.shared, self.id)
+                        {
+                            worker.unblock(self, false, Some(count));
+                            continue;
+                        }
                     }
                     // Read on, to see the client leave; what it sends waits.
                     match self.read_aside(cx, worker, &mut copied) {
@@ -569,10 +577,10 @@ impl<E: Env> Connection<E> {
             && self.is_drained(cx)
     }
 
-    /// A router sends nothing behind a command that waits for keys, unless it wants the wait to end. True: that is claimed.
+    /// A router sends nothing behind a command that waits for keys or for replicas, unless it wants the wait to end.
     fn is_called_off(&self) -> bool {
         let is_of_router = |session: &Session| session.marks_refusals && !session.is_from_region;
-        self.input_bytes() > 0 && is_of_router(&self.session.borrow()) && self.client.claim_wait()
+        self.input_bytes() > 0 && is_of_router(&self.session.borrow())
     }
 
     fn is_time_up(&self, cx: &mut Context<'_>) -> bool {

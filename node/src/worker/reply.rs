@@ -99,6 +99,9 @@ impl<E: Env> Worker<E> {
 
     /// As [`Worker::reply`], outside of a batch.
     pub(super) fn reply_late(&self, connection: &Rc<Connection<E>>, reply: &mut Reply, ending: Ending) {
+        if let Some(routed) = connection.routing() {
+            routed.end_wait(reply.as_bytes());
+        }
         for push in
             connection.take_held_pushes().iter().filter(|push| push.is_for(&connection.session.borrow()))
         {

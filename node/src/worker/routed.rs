@@ -328,6 +328,10 @@ impl<E: Env> Worker<E> {
         view: &ClusterView,
         ahead: &mut Ahead,
     ) -> bool {
+        if batch_state.status.has_lease {
+            let connection = &part.connection;
+            connection.routed().cover_sent_writes(view, &connection.session, || self.shared.feed.end());
+        }
         let has_run_all = self.run_group(core, inside, batch, part, end, batch_state, ahead);
         part.connection.routed().note_written_here(view, part.connection.session.borrow().written);
         has_run_all
@@ -468,7 +472,9 @@ impl<E: Env> Worker<E> {
             Plan::Everywhere(_) | Plan::Pages(_)
                 if is_only()
                     && !(door == Door::Router && is_for_all_nodes(spec))
-                    && !drops_indexes(&self.shared, connection, spec) =>
+                    && !drops_indexes(&self.shared, connection, spec)
+                    && (!spec.has(flag::WAITS)
+                        || connection.routed().can_wait_here(view, session.written)) =>
             {
                 Way::Alone
             }
