@@ -24,7 +24,7 @@ const FREED_BYTES_MIN: u64 = 4 << 20;
 const RESERVE_BYTES: u64 = 32 << 20;
 /// Clients may write so much between two cron runs. With less, busy workers measure too.
 const NEAR_BYTES: u64 = 256 << 20;
-/// Stacks and tables that `used_memory` lacks. Measured with eight workers.
+/// What `used_memory` lacks. Choice: 4 MiB of stacks and tables, as measured with eight workers, and the busiest pages of the program.
 const EMPTY_SERVER_BYTES: u64 = 12 << 20;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(2);
 
@@ -114,7 +114,7 @@ fn note_free<E: Env>(shared: &Shared<E>, free: u64, now: Mono) {
 /// what requests, queries and replies take for a moment, and no key is evicted for these.
 fn lost_bytes<E: Env>(shared: &Shared<E>) -> u64 {
     let (slab, limit) = (slab::usage(), shared.room.limit.load(Relaxed));
-    let allocator = shared.env.allocator();
+    let allocator = shared.process.get(&shared.env).allocator;
     let holes = slab.span_bytes.saturating_sub(slab.object_bytes)
         + allocator.map_or(0, |(_, memory)| memory.active.saturating_sub(memory.allocated));
     (shared.settings().engine.maxmemory + holes + EMPTY_SERVER_BYTES + reserve_bytes(limit))

@@ -51,7 +51,11 @@ impl<E: Env> Worker<E> {
     #[inline]
     pub(super) fn limit_transaction(&self, connection: &Connection<E>) {
         let bytes = connection.client.multi_bytes.load(Relaxed) as u64;
-        if bytes > SMALL_BYTES && self.needs_claim(connection, 0) && room::is_short(&self.shared) {
+        if bytes > SMALL_BYTES
+            && connection.is_ready()
+            && self.needs_claim(connection, 0)
+            && room::is_short(&self.shared)
+        {
             engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
             self.refuse_input(connection, bytes);
         }
