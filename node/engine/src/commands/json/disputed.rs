@@ -8,7 +8,7 @@ use crate::Error;
 use crate::execute::command_context::Cx;
 use crate::keys::origin::Origin;
 use crate::text::json_path::Path;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use storage::Collection;
 use storage::value::json::Json;
 
@@ -19,29 +19,61 @@ const DISPUTED: &str = "ERR Versions of RedisJSON disagree on what this path cha
 /// Runs a command whose arguments begin with a key and a path.
 #[inline]
 pub(super) fn write(cx: &mut Cx, write: Write) -> Result<(), Error> {
-    write_many(cx, 1, write)
-}
-
-/// Runs a command with `count` triplets of a key, a path and a value.
-#[inline]
-pub(super) fn write_many(cx: &mut Cx, count: usize, write: Write) -> Result<(), Error> {
-    if cx.args.iter().skip(2).step_by(3).take(count).any(|path| may_be_disputed(path)) {
-        return write_with_care(cx, count, write);
+    let (args, is_suspect) = (cx.args, cx.args.get(2).is_some_and(|path| may_be_disputed(path)));
+    if is_suspect {
+        with_care(cx, 1, write, |cx| is_disputed(cx, args[1], args[2], false))
+    } else {
+        write(cx)
     }
-    write(cx)
 }
 
-/// Whether it may have a filter, a list or a descent.
+/// The same for JSON.DEL, where any path to several values matters.
+pub(super) fn delete(cx: &mut Cx, write: Write) -> Result<(), Error> {
+    let args = cx.args;
+    let is_suspect = |path: &&[u8]| may_be_disputed(path) || path.iter().any(|byte| b"*:".contains(byte));
+    with_care(cx, 1, write, |cx| {
+        args.get(2).is_some_and(is_suspect) && is_disputed(cx, args[1], args[2], true)
+    })
+}
+
+/// The same for JSON.MSET. RedisJSON looks up all paths before it changes anything, and Shoal one after the other.
+pub(super) fn write_many(cx: &mut Cx, write: Write) -> Result<(), Error> {
+    let (triplets, _) = cx.args[1..].as_chunks::<3>();
+    with_care(cx, triplets.len(), write, |cx| {
+        // Documents that an earlier triplet has changed, and whether by a path that may lead anywhere.
+        let (mut changed, mut paths) = (BTreeMap::new(), BTreeSet::new());
+        triplets.iter().any(|&[key, path, _]| {
+            let is_plain = path.starts_with(b"$")
+                && !path.iter().any(|byte| b"*:-'\" ".contains(byte))
+                && !may_be_disputed(path);
+            let mut parents = (0..path.len()).filter(|at| b".[".contains(&path[*at])).map(|at| &path[..at]);
+            let depends_on_earlier = changed.insert(key, is_plain).is_some_and(|was_plain: bool| {
+                !was_plain || !is_plain || parents.any(|parent| paths.contains(&(key, parent)))
+            });
+            paths.insert((key, path));
+            depends_on_earlier || may_be_disputed(path) && is_disputed(cx, key, path, false)
+        })
+    })
+}
+
+/// Whether it may have a filter, a list, an escape or a descent.
 #[inline]
 fn may_be_disputed(path: &[u8]) -> bool {
     let mut before = 0;
-    path.iter()
-        .any(|byte| matches!((std::mem::replace(&mut before, *byte), byte), (_, b'?' | b',') | (b'.', b'.')))
+    path.iter().any(|byte| {
+        matches!((std::mem::replace(&mut before, *byte), byte), (_, b'?' | b',' | b'\\') | (b'.', b'.'))
+    })
 }
 
-fn write_with_care(cx: &mut Cx, count: usize, write: Write) -> Result<(), Error> {
+/// `count`: how many triplets of arguments begin with a key.
+fn with_care(
+    cx: &mut Cx,
+    count: usize,
+    write: Write,
+    is_disputed: impl FnOnce(&mut Cx) -> bool,
+) -> Result<(), Error> {
     let origin = cx.keys.is_replayed.then(|| cx.keys.effects.origin.get());
-    if origin == Some(Origin::Shoal) || !has_disputed_path(cx, count) {
+    if origin == Some(Origin::Shoal) || !is_disputed(cx) {
         return write(cx);
     }
     if origin == Some(Origin::OtherServer) {
@@ -58,24 +90,12 @@ fn write_with_care(cx: &mut Cx, count: usize, write: Write) -> Result<(), Error>
     Ok(())
 }
 
-fn has_disputed_path(cx: &mut Cx, count: usize) -> bool {
-    let mut earlier = BTreeSet::new();
-    for triplet in cx.args[1..].chunks(3).take(count) {
-        let [key, text, ..] = *triplet else { continue };
-        // Then the path is applied to another document than the stored one.
-        let is_again = count > 1 && !earlier.insert(key);
-        if may_be_disputed(text) && (is_again || is_disputed_at(cx, key, text)) {
-            return true;
-        }
-    }
-    false
-}
-
-/// The write itself reports what is wrong with the key or the path.
-fn is_disputed_at(cx: &mut Cx, key: &[u8], text: &[u8]) -> bool {
+/// The write itself reports what is wrong with the key or the path. A server that has logged newer syntax knows it.
+fn is_disputed(cx: &mut Cx, key: &[u8], text: &[u8], deletes: bool) -> bool {
     let (Ok(path), Some(json)) = (Path::parse(text), stored(cx, key)) else { return false };
     cx.keys.locks.give_way();
-    path.is_disputed(json.root(), &super::budget(cx, &json)).unwrap_or(true)
+    !cx.keys.is_replayed && path.has_newer_syntax()
+        || path.is_disputed(json.root(), deletes, &super::budget(cx, &json)).unwrap_or(true)
 }
 
 fn stored(cx: &mut Cx, key: &[u8]) -> Option<Json> {

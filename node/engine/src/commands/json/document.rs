@@ -247,7 +247,7 @@ pub const JSON_MSET: Command = Command {
     keys: &[KeySpec::range(1, -1, 3, key::RW | key::UPDATE | key::ACCESS | key::VARIABLE_FLAGS)],
     vary: Some(|args| key::RW | key::UPDATE | access_of(args.iter().skip(2).step_by(3))),
     args: &[Arg::block("triplet", &[KEY, PATH, VALUE]).multiple()],
-    run: Handler::Keys(|cx| disputed::write_many(cx, cx.args.len() / 3, mset)),
+    run: Handler::Keys(|cx| disputed::write_many(cx, mset)),
     ..CHANGE
 };
 fn mset(cx: &mut Cx) -> Result<(), Error> {
@@ -312,7 +312,7 @@ pub const JSON_DEL: Command = Command {
     keys: &[KeySpec::one(1, key::RW | key::DELETE | key::ACCESS | key::VARIABLE_FLAGS)],
     vary: Some(|args| key::RW | key::DELETE | access_of(args.get(2).into_iter())),
     args: &[KEY, PATH.optional()],
-    run: Handler::Keys(|cx| disputed::write(cx, del)),
+    run: Handler::Keys(|cx| disputed::delete(cx, del)),
     ..CHANGE
 };
 pub const JSON_FORGET: Command = Command { name: "json.forget", ..JSON_DEL };

@@ -233,13 +233,21 @@ fn a_large_document_that_others_share_leaves_its_key_to_be_changed() {
 
 #[test]
 fn a_write_on_which_versions_disagree_is_replayed_as_its_result() {
-    let document = r#"JSON.SET k $ '{"l":[[1,2],[3]],"m":{"a":1}}'"#;
+    let document = r#"JSON.SET k $ '{"l":[[1,2],[3]],"m":{"a":1,"ab":2},"n":[0,1,2,3,4,5,6,7,8,9,10]}'"#;
     for (write, is_disputed) in [
         ("JSON.DEL k $.l[?(@[*]==1)]", true),
         ("JSON.SET k $.m[?(@==1)] 2", true),
         ("JSON.NUMINCRBY k $.l[1][0,0] 1", true),
         ("JSON.ARRAPPEND k $.l..* 1", true),
         ("JSON.MSET k $.l [1,2] k $.l[0,1] 3", true),
+        ("JSON.MSET k $.m {} k $.m.a 3", true),
+        ("JSON.DEL k $.m.*", true),
+        ("JSON.DEL k $.n[1,10]", true),
+        ("JSON.SET k $.n[?(!(@>1e0))] 7", true),
+        ("JSON.SET k $.l[?(@>=$.l[1])] 7", true),
+        ("JSON.DEL k $.n[2:]", false),
+        ("JSON.NUMINCRBY k $.n[1,10] 1", false),
+        ("JSON.MSET k $.m.a 2 k $.m.ab 3", false),
         ("JSON.DEL k $.l[?(@[0]==1)]", false),
         ("JSON.NUMINCRBY k $..a 1", false),
         ("JSON.CLEAR k $.l[0,1]", false),

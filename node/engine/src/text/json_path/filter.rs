@@ -163,6 +163,12 @@ impl Filter {
                 };
                 // What is not there equals nothing.
                 let pair = left.first(search, here).zip(right.first(search, here));
+                if let Some((left, _)) = pair
+                    && matches!(left.view(), View::Array(_) | View::Object(_))
+                    && !matches!(comparison, Comparison::Equal | Comparison::Different)
+                {
+                    search.is_disputed.set(true);
+                }
                 let order = pair.and_then(|(left, right)| compare(left, right, search.budget));
                 order.is_some_and(is_wanted) != (*comparison == Comparison::Different)
             }

@@ -1,5 +1,6 @@
 //! JSONPath, and the older paths that do not begin with `$`: which values of a document are meant. Follows RedisJSON 2.8.
 
+mod disputed;
 mod filter;
 mod members;
 mod parse;
@@ -100,17 +101,6 @@ impl<'t> Path<'t> {
             }
             Way::Steps(steps) => Search::new(root, budget).all(steps),
         }
-    }
-
-    /// Whether versions of RedisJSON disagree on what a write with this path changes in the document: a filter selects a member of an
-    /// object or looks at one of several values, or the path leads to a value twice or to one within another.
-    pub(crate) fn is_disputed(&self, root: Item<'_>, budget: &Budget) -> Result<bool, Error> {
-        let Way::Steps(steps) = &self.way else { return Ok(false) };
-        let search = Search::new(root, budget);
-        let mut items = search.all(steps)?;
-        items.sort_unstable_by_key(|item| item.at());
-        let overlap = |pair: &[Item<'_>]| pair[1].at() < pair[0].at() + pair[0].as_bytes().len();
-        Ok(search.is_disputed.get() || items.windows(2).any(overlap))
     }
 
     /// The object or array in which it could make something new, and what. `None`: it is not known which.

@@ -16,18 +16,26 @@ struct Reader<'t> {
     text: &'t [u8],
     at: usize,
     depth: usize,
+    /// RedisJSON 2.8 refuses the path, or reads it otherwise.
+    is_newer: bool,
 }
 
 type Result<T> = std::result::Result<T, String>;
 
 /// Reads a path that begins with `$`.
 pub fn steps(text: &[u8]) -> Result<Vec<Step>> {
-    let mut reader = Reader { text, at: 1, depth: 0 };
+    let mut reader = Reader::new(text);
     let steps = reader.steps()?;
     match reader.peek() {
         None => Ok(steps),
         Some(_) => Err(reader.error("EOI, '..'")),
     }
+}
+
+/// Whether a path has an escape, or a filter with `!`, `in`, a function, or a literal that is more than a plain number or word.
+pub fn has_newer_syntax(text: &[u8]) -> bool {
+    let mut reader = Reader::new(text);
+    reader.steps().is_ok() && reader.is_newer
 }
 
 /// Whether it may stand in a name without quotes.
@@ -38,6 +46,10 @@ pub fn is_literal(byte: u8) -> bool {
 }
 
 impl<'t> Reader<'t> {
+    fn new(text: &'t [u8]) -> Reader<'t> {
+        Reader { text, at: 1, depth: 0, is_newer: false }
+    }
+
     /// In the words of RedisJSON.
     fn error(&self, expected: &str) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -61,6 +73,11 @@ impl<'t> Reader<'t> {
         self.peek();
         let is_next = self.text[self.at..].starts_with(letters.as_bytes());
         self.at += if is_next { letters.len() } else { 0 };
+        is_next
+    }
+    fn takes_newer(&mut self, letters: &str) -> bool {
+        let is_next = self.takes(letters);
+        self.is_newer |= is_next;
         is_next
     }
     fn expect(&mut self, letters: &str, expected: &str) -> Result<()> {
@@ -178,6 +195,7 @@ impl<'t> Reader<'t> {
                     return Ok(text);
                 }
                 [b'\\', escaped, ..] if escaped == quote || escaped == b'\\' => {
+                    self.is_newer = true;
                     text.push(escaped);
                     self.at += 2;
                 }
@@ -206,7 +224,7 @@ impl<'t> Reader<'t> {
     }
 
     fn single(&mut self) -> Result<Filter> {
-        if self.takes("!") {
+        if self.takes_newer("!") {
             return Ok(Filter::Not(Box::new(self.nested(Reader::single)?)));
         }
         if self.takes("(") {
@@ -215,7 +233,7 @@ impl<'t> Reader<'t> {
             return Ok(filter);
         }
         for (name, comparison) in [("match(", Comparison::MatchesWhole), ("search(", Comparison::Matches)] {
-            if self.takes(name) {
+            if self.takes_newer(name) {
                 let text = self.term()?;
                 self.expect(",", "','")?;
                 let pattern = self.term()?;
@@ -223,7 +241,7 @@ impl<'t> Reader<'t> {
             }
         }
         let left = self.term()?;
-        if self.takes("nin") {
+        if self.takes_newer("nin") {
             return Ok(Filter::Not(Box::new(Filter::Compare(Comparison::In, left, self.term()?))));
         }
         const WORDS: [(&str, Comparison); 8] = [
@@ -238,7 +256,10 @@ impl<'t> Reader<'t> {
         ];
         match WORDS.into_iter().find(|(word, _)| self.takes(word)) {
             None => Ok(Filter::Exists(left)),
-            Some((_, comparison)) => Ok(Filter::Compare(comparison, left, self.term()?)),
+            Some((_, comparison)) => {
+                self.is_newer |= comparison == Comparison::In;
+                Ok(Filter::Compare(comparison, left, self.term()?))
+            }
         }
     }
     fn nested<T>(&mut self, read: fn(&mut Self) -> Result<T>) -> Result<T> {
@@ -253,7 +274,7 @@ impl<'t> Reader<'t> {
 
     fn term(&mut self) -> Result<Term> {
         for (name, function) in [("length(", Term::Length as fn(_) -> _), ("count(", Term::Count)] {
-            if self.takes(name) {
+            if self.takes_newer(name) {
                 let of = self.nested(Reader::term)?;
                 return self.expect(")", "')'").map(|()| function(Box::new(of)));
             }
@@ -263,12 +284,14 @@ impl<'t> Reader<'t> {
                 self.at += 1;
                 let steps = self.nested(Reader::steps)?;
                 let term = if from == b'@' { Term::Here(steps) } else { Term::Root(steps) };
-                Ok(if self.takes(LENGTH) { Term::Length(Box::new(term)) } else { term })
+                Ok(if self.takes_newer(LENGTH) { Term::Length(Box::new(term)) } else { term })
             }
             Some(b'"' | b'\'') => Ok(Term::text(&self.string()?)),
             _ => {
                 let (start, mut text) = (self.at, Vec::new());
                 let value = self.literal(&mut text).ok().and_then(|()| Json::parse(&text).ok());
+                let is_number = text.first().is_some_and(|byte| !byte.is_ascii_alphabetic());
+                self.is_newer |= is_number && text.iter().any(|byte| b"[{eE".contains(byte));
                 value.map(Term::value).ok_or_else(|| {
                     self.at = start;
                     self.error("single_filter")
