@@ -568,15 +568,36 @@ fn wait_at_the_only_primary_covers_a_transaction_after_watch() {
 #[test]
 fn wait_in_one_shard_tells_confirmed_writes_from_others_after_a_failover() {
     let nodes = one_shard();
-    let [mut confirmed, mut in_doubt] = [0, 1].map(|at| Client::connect(nodes[at].open_router()).unwrap());
+    let [port, in_doubt_port] = [0, 1].map(|at| nodes[at].open_router());
+    let [mut confirmed, mut in_doubt] = [port, in_doubt_port].map(|port| Client::connect(port).unwrap());
     confirmed.ok("SET a 0");
     assert_eq!(confirmed.run("WAIT 2 0"), "2");
     in_doubt.ok("SET a 1");
+    let mut also_in_doubt = Client::connect(in_doubt_port).unwrap();
+    also_in_doubt.ok("SET a 1");
     nodes[1].insist("CLUSTER FAILOVER");
     nodes[0].waits_for_its_primary();
     confirmed.ok("SET a 2");
     assert_eq!(confirmed.run("WAIT 2 0"), "2");
-    assert_eq!(in_doubt.run("WAIT 1 0"), "0");
+    assert_eq!(also_in_doubt.run("WAIT 1 0"), "0");
+    in_doubt.ok("MULTI");
+    in_doubt.ok("WAIT 1 0");
+    assert!(in_doubt.run("EXEC").ends_with("write again"));
+    assert!(in_doubt.run("WAIT 1 0").ends_with("write again"));
+    in_doubt.ok("SET a 1");
+    assert_eq!(in_doubt.run("WAIT 2 0"), "2");
+}
+
+#[test]
+fn wait_follows_a_write_to_the_new_owner_of_its_slot() {
+    let pair = Pair::start();
+    let mut client = pair.client();
+    client.ok("SET a 1");
+    // From the shard with a replica to the one without.
+    let slot = client.run("CLUSTER KEYSLOT a");
+    pair.owner.insist(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", pair.other.id));
+    tests::eventually("the slot has moved", || pair.other.client().run("GET a") == "1");
+    assert_eq!(client.run("WAIT 1 50"), "0");
 }
 
 #[test]

@@ -87,6 +87,7 @@ pub struct Past {
     pub written: Vec<(proto::NodeId, proto::Epoch)>,
     pub written_here: u64,
     pub has_sent_write: bool,
+    pub written_slots: u64,
     pub has_used_keys: bool,
     pub reads_at_primary: bool,
 }

@@ -18,6 +18,7 @@ use proto::view::Role;
 use proto::{ClusterView, Epoch, Mono, NodeId, Offset, ShardId, Slot};
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -99,6 +100,8 @@ pub struct Routed<E: Env> {
     pub links: RefCell<Vec<Rc<Link<E>>>>,
     /// Primaries that have its writes, with the beginning of their terms or with `ANY_TERM`.
     pub written: RefCell<Vec<(NodeId, Epoch)>>,
+    /// The sum of [`digest_of_slots`] for those of them with a term, as it was when the client wrote there.
+    written_slots: Cell<u64>,
     last_wait: Cell<LastWait>,
     /// Commands that are to be sent again, in their order, before any other.
     pub unrun: RefCell<Vec<Unrun<E>>>,
@@ -363,6 +366,7 @@ impl<E: Env> Default for Routed<E> {
             last_write: Cell::new(0),
             written_here: Cell::new(0),
             has_sent_write: Cell::new(false),
+            written_slots: Cell::new(0),
             users_epoch: Cell::new(0),
             last: Cell::new(0),
             seen: Cell::default(),
@@ -492,22 +496,54 @@ impl<E: Env> Routed<E> {
         let term = || view.node(&node).map_or(Epoch::default(), |node| node.config_epoch);
         match known {
             Some(at) if written[at].1 == ANY_TERM => written[at].1 = term(),
-            Some(_) => {}
+            Some(_) => return,
             None => written.push((node, term())),
         }
+        self.written_slots.update(|sum| sum.wrapping_add(digest_of_slots(view, node)));
+    }
+    /// F15: a write that no WAIT has confirmed may have left its primary with its slot or its key.
+    fn follow_moves(&self, view: &ClusterView) {
+        let unconfirmed = || -> Vec<NodeId> {
+            self.written.borrow().iter().filter(|(_, term)| *term != ANY_TERM).map(|(id, _)| *id).collect()
+        };
+        let digest = |nodes: &[NodeId]| {
+            nodes.iter().fold(0u64, |sum, node| sum.wrapping_add(digest_of_slots(view, *node)))
+        };
+        let sources = unconfirmed();
+        if digest(&sources) != self.written_slots.get() {
+            for primary in view.nodes.iter().filter(|node| node.serves_slots()) {
+                self.note_term(view, primary.id);
+            }
+            self.written_slots.set(digest(&unconfirmed()));
+        }
+        for hint in view.hints.iter().filter(|hint| sources.contains(&hint.from)) {
+            self.note_term(view, hint.to);
+        }
+    }
+    /// Whether a primary was replaced before it had confirmed the client's writes.
+    pub fn has_write_in_doubt(&self, view: &ClusterView) -> bool {
+        let is_same = |(id, term): &(NodeId, Epoch)| {
+            *term == ANY_TERM
+                || view.node(id).is_some_and(|node| node.role == Role::Primary && node.config_epoch == *term)
+        };
+        !self.written.borrow().iter().all(is_same)
     }
     /// The primaries that a WAIT asks: all that have what the client wrote. `None`: one of them has been replaced since, and it is not known
     /// what its successor has.
     pub fn take_written(&self, view: &ClusterView) -> Option<Vec<NodeId>> {
         self.begin_wait();
+        if self.has_write_in_doubt(view) {
+            return None;
+        }
+        self.follow_moves(view);
         let mut written = self.written.borrow_mut();
         written
             .retain(|(id, term)| *term != ANY_TERM || view.node(id).is_some_and(|node| node.serves_slots()));
-        let is_same = |(id, term): &(NodeId, Epoch)| {
-            *term == ANY_TERM
-                || view.node(id).is_some_and(|node| node.role == Role::Primary && node.config_epoch == *term)
-        };
-        written.iter().all(is_same).then(|| written.iter().map(|(id, _)| *id).collect())
+        Some(written.iter().map(|(id, _)| *id).collect())
+    }
+    /// The client has been told that a write is in doubt. Its next write begins anew.
+    pub fn fail_wait(&self) {
+        self.last_wait.set(LastWait::Failed);
     }
     pub(super) fn has_waited_in_vain(&self) -> bool {
         self.last_wait.get() == LastWait::Failed
@@ -531,6 +567,7 @@ impl<E: Env> Routed<E> {
     }
     fn forget_terms(&self) {
         self.last_wait.set(LastWait::None);
+        self.written_slots.set(0);
         self.written.borrow_mut().iter_mut().for_each(|(_, term)| *term = ANY_TERM);
     }
     /// The next command runs when nothing is missing.
@@ -545,17 +582,26 @@ impl<E: Env> Routed<E> {
             written: self.written.borrow().clone(),
             written_here: self.written_here.get(),
             has_sent_write: self.has_sent_write.get(),
+            written_slots: self.written_slots.get(),
             has_used_keys: self.has_used_keys.get(),
             reads_at_primary: self.reads_at_primary(),
         }
     }
     pub fn go_on_from(&self, past: Past) {
         self.has_sent_write.set(past.has_sent_write);
+        self.written_slots.set(past.written_slots);
         self.written.replace(past.written);
         self.written_here.set(past.written_here);
         self.has_used_keys.set(past.has_used_keys);
         self.has_lost_primary.set(past.reads_at_primary);
     }
+}
+
+/// Changes when the node gets or loses a slot.
+fn digest_of_slots(view: &ClusterView, node: NodeId) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (node, view.node(&node).map(|node| &node.slots)).hash(&mut hasher);
+    hasher.finish()
 }
 
 impl<E: Env> Worker<E> {

@@ -1,6 +1,7 @@
 //! Commands for several nodes that name no key: who is asked, and who may be missing.
 
 use super::answer::{Answer, Parts, To};
+use super::ask::error_reply;
 use super::scope::Scope;
 use crate::client::inbox::ClientMessage;
 use crate::client::registry::{Door, state};
@@ -19,7 +20,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 const EVENTS: &[u8] = b"notify-keyspace-events";
-const REPLACED: &[u8] = b"-ERR A primary was replaced after this connection wrote to it. The write may be lost: check it, or write again\r\n";
+pub(crate) const REPLACED: &str = "ERR A primary was replaced after this connection wrote to it. The write may be lost: check it, or write again";
 const NO_SYNC: Error = Error::text(
     "ERR SYNC at the router would give the keys of one shard only. Use 'shoal-cli cluster backup', or connect to the port of each primary",
 );
@@ -107,8 +108,11 @@ impl<E: Env> Worker<E> {
         // WAITAOF, which has an argument more, answers with two numbers.
         let nobody: &[u8] = if args.len() > 3 { b"*2\r\n:0\r\n:0\r\n" } else { b":0\r\n" };
         // Programs repeat WAIT until it says 1, which it never would after a primary was replaced.
-        let in_doubt = if routed.has_waited_in_vain() { REPLACED } else { nobody };
-        let Some(mut nodes) = routed.take_written(view) else { return self.answer_later(answer, in_doubt) };
+        let has_waited_in_vain = routed.has_waited_in_vain();
+        let Some(mut nodes) = routed.take_written(view) else {
+            let in_doubt = if has_waited_in_vain { error_reply(REPLACED) } else { nobody.to_vec() };
+            return self.answer_later(answer, &in_doubt);
+        };
         if self.shared.env.lacks_rule("F15") {
             routed.written.take();
         }

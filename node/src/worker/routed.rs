@@ -9,7 +9,7 @@ use crate::client::pubsub::{Space, is_about_events};
 use crate::client::registry::Door;
 use crate::env::Env;
 use crate::route::answer::{Seen, To};
-use crate::route::everywhere::{drops_indexes, is_publish, of_all_nodes};
+use crate::route::everywhere::{REPLACED, drops_indexes, is_publish, of_all_nodes};
 use crate::route::hold::{self, home, moves_by_keys};
 use crate::route::ids;
 use crate::route::on_copies::runs_on_copies;
@@ -47,13 +47,15 @@ enum Way {
     /// A transaction that another node carries out; `None`: several do.
     Transaction(&'static Spec, Option<To>),
     Refused(Error),
+    /// A transaction whose WAIT would confirm a write that may be lost.
+    InDoubt,
 }
 
 impl Way {
     /// The command must not run beside others of its client.
     fn is_alone(&self, session: &Session) -> bool {
         match self {
-            Way::Here | Way::Refused(_) => false,
+            Way::Here | Way::Refused(_) | Way::InDoubt => false,
             Way::Alone | Way::Unwatch | Way::Home | Way::Named(..) | Way::Transaction(..) => true,
             Way::Away(spec, plan) => must_run_alone(session, spec, plan),
         }
@@ -370,6 +372,11 @@ impl<E: Env> Worker<E> {
             }
             Way::Transaction(exec, to) => self.send_transaction(connection, view, exec, to),
             Way::Refused(error) => self.refuse_routed(connection, &error),
+            Way::InDoubt => {
+                connection.routed().fail_wait();
+                let text = format!("EXECABORT Transaction discarded because of: {REPLACED}");
+                self.refuse_routed(connection, &Error::Text(text.into()));
+            }
         }
     }
 
@@ -531,6 +538,12 @@ fn way_of_transaction<E: Env>(
     let Some(multi) = &session.multi else { return Way::Alone };
     if multi.is_aborted {
         return Way::Unwatch;
+    }
+    // F15. Beside a write of the transaction itself, WAIT confirms nothing in Redis either.
+    if multi.flags() & (flag::WAITS | flag::WRITE) == flag::WAITS
+        && connection.routed().has_write_in_doubt(view)
+    {
+        return Way::InDoubt;
     }
     let (slots, watching) = (multi.slots(), connection.routed().watching.borrow());
     let owner = |slot: &Slot| view.owner(*slot).map(|owner| owner.id);
