@@ -122,6 +122,15 @@ fn a_queued_transaction_evicts_no_key_and_ends_before_the_container_is_full() {
 }
 
 #[test]
+fn a_script_cannot_publish_more_than_the_container_holds() {
+    let Some((server, _folder)) = &start_limited(&["--maxmemory", "75%"]) else { return };
+    let script =
+        "local text = string.rep('x', 1000000) for i = 1, 200 do redis.call('PUBLISH', 'c', text) end";
+    let reply = server.client().try_call(&["EVAL", script, "0"]).unwrap();
+    assert!(format!("{reply:?}").contains("OOM"), "{reply:?}");
+}
+
+#[test]
 fn maxmemory_above_the_limit_gets_a_warning() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
     assert!(server.log().contains("may use only 400000000"));

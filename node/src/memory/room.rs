@@ -16,7 +16,7 @@ use storage::slab;
 
 /// A replica may always be so far behind. Choice: what a healthy one has on its way under full load.
 const BEHIND_BYTES_MIN: u64 = 8 << 20;
-/// Queries may always have so much, and so may replies.
+/// Queries may always have so much, and so may replies while twice as much is free.
 const PART_BYTES_MIN: u64 = 16 << 20;
 /// So much may always be freed before the allocator gives it back.
 const FREED_BYTES_MIN: u64 = 4 << 20;
@@ -33,7 +33,8 @@ pub(super) fn renew<E: Env>(shared: &Shared<E>) {
     let spare = free.saturating_sub(RESERVE_BYTES);
     let replies = shared.clients.reply_bytes() as u64;
     note_free(shared, free, shared.env.now().mono);
-    shared.room.replies_max.store((replies + spare / 2).max(PART_BYTES_MIN), Relaxed);
+    let replies_min = (replies + free / 2).clamp(PART_BYTES_MIN / 4, PART_BYTES_MIN);
+    shared.room.replies_max.store((replies + spare / 2).max(replies_min), Relaxed);
     let queries_max = (share.used() as u64 + spare / 4).max(PART_BYTES_MIN);
     share.set_ceiling(queries_max.try_into().unwrap_or(usize::MAX));
     let freed_max = if free == u64::MAX { free } else { (spare / 8).max(FREED_BYTES_MIN) };
@@ -69,6 +70,15 @@ fn look_below<E: Env>(shared: &Shared<E>, low_bytes: u64, now: Mono) {
 /// Only the reserve is left.
 pub(crate) fn is_short<E: Env>(shared: &Shared<E>) -> bool {
     shared.room.free.load(Relaxed) < reserve_bytes(shared.room.limit.load(Relaxed)) * 2 / 3
+}
+
+/// Whether so many bytes more would leave a part of the reserve. The allocator may have to give memory back first.
+pub(crate) fn can_spare<E: Env>(shared: &Shared<E>, bytes: u64) -> bool {
+    let needed = bytes + reserve_bytes(shared.room.limit.load(Relaxed)) / 3;
+    if shared.room.free.load(Relaxed) < needed {
+        look_for(shared, bytes, shared.env.now().mono);
+    }
+    shared.room.free.load(Relaxed) >= needed
 }
 
 /// Whether a request may take `bytes` of `free` without a claim.

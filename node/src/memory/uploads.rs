@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Choice: queries and replies that took the memory have mostly ended by then.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A leader always gets so much for its request. Choice: with it a client can still delete many keys.
-pub(crate) const SMALL_BYTES: u64 = 1 << 20;
+const SMALL_BYTES: u64 = 1 << 20;
 
 /// A request must bring so much in [`PATIENCE`] to keep its claim. Choice: a slow mobile network brings more.
 const PROGRESS_BYTES_MIN: u64 = 32 << 10;

@@ -2,9 +2,10 @@
 
 use super::Worker;
 use super::connection::{Connection, Phase};
+use crate::client::registry::UNCLAIMED_INPUT_BYTES;
 use crate::env::Env;
 use crate::memory::room;
-use crate::memory::uploads::{Admission, SMALL_BYTES, Upload};
+use crate::memory::uploads::{Admission, Upload};
 use crate::shared::tallies::Tally;
 use engine::execute::session::Face;
 use std::sync::atomic::Ordering::Relaxed;
@@ -47,17 +48,18 @@ impl<E: Env> Worker<E> {
         }
     }
 
-    /// Ends a client whose queued transaction takes the last memory of the process. It has grown by one read since the last look.
+    /// Ends a client whose queued transaction takes the last memory of the process, or would when it is logged and replicated. It has
+    /// grown by one read since the last look.
     #[inline]
     pub(super) fn limit_transaction(&self, connection: &Connection<E>) {
-        let bytes = connection.client.multi_bytes.load(Relaxed) as u64;
-        if bytes > SMALL_BYTES
+        let bytes = connection.client.multi_bytes.load(Relaxed);
+        if bytes > UNCLAIMED_INPUT_BYTES
             && connection.is_ready()
-            && self.needs_claim(connection, 0)
-            && room::is_short(&self.shared)
+            && self.needs_claim(connection, bytes as u64)
+            && !room::can_spare(&self.shared, 2 * bytes as u64)
         {
             engine::execute::transaction::discard(&mut connection.session.borrow_mut(), &self.shared.engine);
-            self.refuse_input(connection, bytes);
+            self.refuse_input(connection, bytes as u64);
         }
     }
 

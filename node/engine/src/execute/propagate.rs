@@ -38,6 +38,10 @@ impl Unit {
         self.ops.len()
     }
     #[inline]
+    pub(crate) fn copied_bytes(&self) -> usize {
+        self.buf.len()
+    }
+    #[inline]
     pub fn clear(&mut self) {
         self.is_mirrored = false;
         if !self.ops.is_empty() || !self.apart.is_empty() {

@@ -14,6 +14,12 @@ impl Keys<'_> {
         effects.messages.list.push((effects.events.len(), message));
     }
 
+    /// The writes and messages that leave when the script or transaction ends.
+    #[inline]
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.unit.copied_bytes() + self.effects.messages.bytes
+    }
+
     /// Whether a script may publish once more. The messages of a transaction are no larger than its queued commands.
     pub(crate) fn has_room_for_message(&self) -> bool {
         self.effects.messages.bytes < HELD_BYTES_MAX

@@ -219,6 +219,7 @@ impl Run<'_, '_> {
             self.check_presence(spec, args, &slots, route)?;
             self.look_for_values(spec, args)?;
             self.begin_writing(spec)?;
+            self.check_effects(spec)?;
             self.keys.take_places(places);
             Ok(())
         });
@@ -274,6 +275,17 @@ impl Run<'_, '_> {
             Handler::Flow(_) | Handler::Script(_) | Handler::Container => return refused(NOT_ALLOWED),
         }
         Ok(())
+    }
+
+    #[inline]
+    fn check_effects(&self, spec: &Spec) -> Result<(), Refusal> {
+        let memory = &self.vm.watch().memory;
+        if memory.has_room_for_effects(self.keys.held_bytes()) || !spec.has(flag::WRITE | flag::MAY_REPLICATE)
+        {
+            return Ok(());
+        }
+        memory.count_refusal();
+        refused(storage::meter::SHARE_IS_FULL)
     }
 
     /// DEBUG SET-DISABLE-DENY-SCRIPTS: what looks at the server or debugs it may run, and nothing that needs a connection

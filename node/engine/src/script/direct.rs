@@ -346,6 +346,11 @@ impl Results {
         Ok(&mut self.bytes)
     }
 
+    /// `Err`: there is no memory for a string of so many bytes.
+    pub fn expect_string(&self, bytes: usize) -> Result<(), Stop> {
+        if self.watch.memory.has_room_for_string(bytes) { Ok(()) } else { Stop::at("not enough memory") }
+    }
+
     pub fn push_string(&mut self, bytes: &[u8]) -> Result<(), Stop> {
         self.bytes.extend_from_slice(bytes);
         self.push(Step::String(bytes.len()))

@@ -114,6 +114,20 @@ impl Memory {
         bytes <= FREE_BYTES / 4 || bytes <= if self.is_lowered() { self.room() / 2 } else { BYTES_MAX }
     }
 
+    /// Whether the share leaves room for a string that is built at once, and for its copy in the interpreter.
+    pub fn has_room_for_string(&self, bytes: usize) -> bool {
+        !self.is_lowered() || bytes <= FREE_BYTES / 4 || bytes <= self.room() / 2
+    }
+
+    /// Whether the process has room for so many bytes of writes and messages, which wait for the script's end. Their buffer doubles
+    /// when it grows, and the replication stream takes a copy.
+    #[inline]
+    pub fn has_room_for_effects(&self, bytes: usize) -> bool {
+        bytes <= FREE_BYTES / 4
+            || self.bound.get() == Bound::Nothing
+            || self.share.get().is_none_or(|share| bytes <= share.hard_room() / 3)
+    }
+
     /// Counts a script that has failed for lack of room in the share.
     pub fn count_refusal(&self) {
         if let Some(share) = self.share.get() {
@@ -232,8 +246,12 @@ mod tests {
     fn a_script_that_has_written_gets_no_more_than_the_process_has() {
         let mut runner = runner_with_share(4 << 20);
         runner.engine.keyspace.query_share().set_hard_ceiling(16 << 20);
-        let reply = runner.eval(&format!("redis.call('SET', 'k', 'v') {TAKES_40_MB}"));
-        assert!(reply.starts_with("-OOM"), "{reply}");
+        let writes =
+            "local text = string.rep('x', 100000) for i = 1, 100 do redis.call('SET', 'again', text) end";
+        for rest in [TAKES_40_MB, writes] {
+            let reply = runner.eval(&format!("redis.call('SET', 'k', 'v') {rest}"));
+            assert!(reply.starts_with("-OOM"), "{rest}: {reply}");
+        }
         assert_eq!(runner.run("GET k"), "$1\r\nv\r\n");
     }
 

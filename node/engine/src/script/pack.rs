@@ -114,7 +114,6 @@ fn pack(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     args.fill_with_nil();
     let text = args.bytes(0)?;
     let mut format = Format::new(&text);
-    let out = &mut results.bytes;
     let mut next = 1;
     let mut take = || {
         next += 1;
@@ -122,6 +121,8 @@ fn pack(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     };
     while let Some(option) = format.next() {
         let size = format.size(option)?;
+        results.expect_string(results.bytes.len())?;
+        let out = &mut results.bytes;
         out.resize(out.len() + format.padding(out.len(), option, size), 0);
         match option {
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' => {

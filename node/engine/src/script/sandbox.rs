@@ -198,6 +198,7 @@ fn repeat(args: &mut Stack, results: &mut Results) -> Result<(), Stop> {
     let text = args.bytes(0)?;
     let count = usize::try_from(args.integer(1, None)? as i32).unwrap_or(0);
     super::pause::before_building(text.len().saturating_mul(count));
+    results.expect_string(text.len().saturating_mul(count))?;
     results.bytes = text.repeat(count);
     results.push(Step::String(results.bytes.len()))
 }
