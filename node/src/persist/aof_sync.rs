@@ -2,6 +2,7 @@
 //! and waits for the next write. So no write passes the control thread while clients keep writing.
 
 use super::aof_tail::Trouble;
+use crate::config::Fsync;
 use crate::env::Env;
 use crate::replica::confirm::{confirm, tell_primary_of_sync};
 use crate::shared::Shared;
@@ -18,6 +19,11 @@ pub(super) fn sync_writes<E: Env>(shared: &Shared<E>) -> Result<Option<u64>, Tro
     let (tail, ends) = (&shared.persist.tail, shared.env.now().mono + TURN);
     let mut result = Ok(None);
     tail.sync_repeatedly(PAUSE, || {
+        if matches!(result, Ok(Some(_))) && shared.settings().appendfsync != Fsync::Always {
+            // CONFIG SET has come before this write, so the log's task takes it.
+            tail.bell.notify_one();
+            return false;
+        }
         let (before, due) = (shared.state.log_taken.load(Ordering::SeqCst), shared.feed.committed_end().0);
         result = tail.write(true);
         let Ok(Some(synced)) = result else { return false };
