@@ -195,8 +195,9 @@ async fn serve<E: Env>(
     control_inbox: crate::cluster::state::ControlInbox,
 ) -> Result<(), String> {
     let (loaded, is_loaded) = watch::channel(false);
+    let mut doubt = crate::restore::cluster::Doubt::default();
     let start = if shared.settings().is_cluster {
-        crate::restore::cluster::prepare(shared).await?;
+        doubt = crate::restore::cluster::prepare(shared).await?;
         crate::cluster::take_up_directives(shared).await;
         spawn_local(control(shared.clone(), control_inbox, is_loaded));
         Start::Ordinary
@@ -234,7 +235,7 @@ async fn serve<E: Env>(
         crate::regions::start(shared);
         spawn_local(crate::cluster::migration::run(shared.clone()));
         spawn_local(crate::cluster::transactions::run(shared.clone()));
-        spawn_local(crate::restore::cluster::run(shared.clone()));
+        spawn_local(crate::restore::cluster::run(shared.clone(), doubt));
     } else {
         crate::regions::file::take_up(shared).await;
         crate::regions::start(shared);

@@ -292,6 +292,14 @@ groups:
           summary: "The newest moment in the backup of {{ $labels.instance }} of {{ $labels.shoal_cluster }} is {{ $value | humanizeDuration }} old"
           description: "backup_state and backup_last_error in INFO backup say why, at the shard's primary."
 
+      - alert: ShoalBackupNotOk
+        expr: shoal_backup_ok{job="shoal"} == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.shoal_cluster }} cannot write or restore its backup"
+          description: "backup_state and backup_last_error in INFO backup say why. A replica could not go on with the backup after a failover."
+
       - alert: ShoalBackupGap
         expr: increase(shoal_backup_gaps_total{job="shoal"}[30m]) > 0
         labels: {severity: warning}

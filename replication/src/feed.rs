@@ -474,6 +474,10 @@ impl Feed {
     pub fn raise_stamp(&self, stamp: u64) {
         self.lock().stamps.raise(stamp);
     }
+    /// The stamp is this one or the clock's, even if it was higher.
+    pub fn restart_stamp(&self, stamp: u64) {
+        self.lock_committed().stamps.restart(stamp);
+    }
     /// As [`Feed::raise_stamp`], to that of another shard. One whose clock is far off must not take the others along.
     pub fn raise_stamp_to_peer(&self, stamp: u64) {
         self.lock().stamps.raise_to_peer(stamp);

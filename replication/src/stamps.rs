@@ -1,7 +1,7 @@
 //! The time in the stream, for continuous backup. A *stamp* is the wall clock, rounded up to 10 ms. A write has the stamp of the last time
 //! mark before it (B1).
 //!
-//! Invariant: a stamp never goes back.
+//! Invariant: a stamp goes back only by [`Stamps::restart`], which no term of a backup outlasts.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +45,11 @@ impl Stamps {
     }
     pub fn raise(&mut self, stamp: u64) {
         self.current = self.current.max(stamp);
+    }
+
+    /// Forgets stamps that a wrong clock has given.
+    pub fn restart(&mut self, stamp: u64) {
+        self.current = stamp;
     }
 
     pub fn raise_to_peer(&mut self, stamp: u64) {

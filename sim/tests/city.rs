@@ -253,6 +253,15 @@ fn failovers_and_slot_moves_do_not_break_the_window_of_a_backup() {
 
 #[test]
 #[ignore = "a step of .ci/long"]
+fn a_backup_that_follows_each_jump_of_the_clock_is_noticed() {
+    let plan = backup_plan(3, Durability::Async, move_slots);
+    assert_eq!(run_with_backup(&plan, true).0.failures, [""; 0]);
+    let failures = run_with_backup(&Plan { mutation: Some("B10"), ..plan }, true).0.failures;
+    assert!(failures.iter().any(|text| text.starts_with("backup:")), "{failures:?}");
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
 fn each_rule_of_the_backup_is_missed() {
     type Rule = (&'static str, &'static str, Durability, fn(usize, usize) -> Fault);
     let rules: [Rule; 8] = [

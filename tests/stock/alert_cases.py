@@ -94,6 +94,7 @@ NODE_CASES = [
         [Series("shoal_backup_lag_milliseconds", 5000, 600_000)],
         "The newest moment in the backup of NODE of NAME is 10m 0s old",
     ),
+    Case("ShoalBackupNotOk", [Series("shoal_backup_ok", 1, 0)], "NODE of NAME cannot write or restore its backup"),
     Case(
         "ShoalBackupGap",
         [Series("shoal_backup_gaps_total", 1, lambda minute: minute)],

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Continuous backup against a real MinIO on loopback: TLS, encryption, a store that is away, renewed credentials, and errors.
+"""Continuous backup against a real MinIO on loopback: TLS, encryption, a store that is away or busy, renewed credentials, and errors.
 
 No check asks a metadata service: credentials come from the environment, a file, or a mock on loopback.
 """
 
+import http.client
 import json
 import os
 import subprocess
@@ -12,7 +13,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -53,6 +54,14 @@ def is_saved(server: Server) -> None:
     wait("the store to catch up", lambda: int(server.info("backup_lag_ms") or 0) + 30 < 1000 * (time.monotonic() - began))
 
 
+def keeps_writing(server: Server) -> bool:
+    """For a tenth of a second, since only an interval with a write leaves an object."""
+    end = time.monotonic() + 0.1
+    while time.monotonic() < end:
+        server.call("INCR", "count")
+    return True
+
+
 def round_trip(minio: Minio, folder: Path) -> None:
     """With TLS, encryption, a base of two pieces, a long list, and a store that restarts."""
     key, place = folder / "backup.key", minio.place("round trip")
@@ -68,7 +77,7 @@ def round_trip(minio: Minio, folder: Path) -> None:
         server.call("SET", "meanwhile", "written")
         minio.start()
         waits_for(server, "ok")
-        wait(f"{OBJECTS} objects", lambda: minio.count("round trip") > OBJECTS, 180)
+        wait(f"{OBJECTS} objects", lambda: keeps_writing(server) and minio.count("round trip") > OBJECTS + 3, 180)
         server.call("FLUSHALL")
         is_saved(server)
     listed = found("list", place, *options)
@@ -101,6 +110,58 @@ def retention(minio: Minio) -> None:
         first = found("list", place)["windows"][0]["from_ms"]
         # The first objects to go may be those of the log from before the first base.
         wait("the first base to be deleted", lambda: found("list", place)["windows"][0]["from_ms"] > first)
+
+
+def busy_store(minio: Minio, folder: Path) -> None:
+    """A proxy leaves an upload unanswered, and then says that the bucket is full. Later it cuts off a list, and answers some reads with SlowDown."""
+    faults: dict[str, list[str]] = {"PUT": [], "LIST": [], "GET": []}
+
+    class Proxy(BaseHTTPRequestHandler):
+        def relay(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            due = faults.get("LIST" if "list-type" in self.path else self.command)
+            fault = due.pop() if due else None
+            if fault == "silence":
+                self.rfile.read()
+                return
+            if fault == "busy":
+                self.send_error(503, "SlowDown")
+                return
+            if fault == "full":
+                self.send_error(400, "QuotaExceeded", "QuotaExceeded")
+                return
+            store = http.client.HTTPConnection(minio.host, minio.port)
+            store.request(self.command, self.path, body, dict(self.headers))
+            reply = store.getresponse()
+            content = reply.read()
+            self.send_response_only(reply.status)
+            for name, value in reply.getheaders():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(content[: len(content) // 2] if fault == "cut" else content)
+            store.close()
+
+        do_GET = do_PUT = do_HEAD = do_DELETE = relay  # noqa: N815
+
+        def log_message(self, format: str, *args: Any) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        place = f"s3://backups/busy?endpoint=http://127.0.0.1:{proxy.server_port}"
+        with serving(KEYS, "--backup-to", place) as server:
+            waits_for(server, "ok")
+            faults["PUT"].append("silence")
+            server.call("SET", "k", "v")
+            is_saved(server)
+            faults["PUT"].extend(["full"] * 1000)
+            wait("the full store to show", lambda: "Quota" in (server.info("backup_last_error") or ""))
+            check(server.call("CONFIG", "SET", "backup-keep", 3600) == "OK", "a full store cannot be freed")
+            faults["PUT"].clear()
+        faults.update(LIST=["cut"], GET=["busy"] * 5)
+        check(found("fetch", place, folder / "fetched")["keys"] == 1, "the fetch lacks the key")
+        check(not any(faults.values()), f"these faults have not happened: {faults}")
+        proxy.shutdown()
 
 
 def renewed_file(minio: Minio, folder: Path) -> None:
@@ -162,6 +223,7 @@ def main() -> None:
         with Minio(program) as minio:
             errors(minio)
             retention(minio)
+            busy_store(minio, folder)
             renewed_file(minio, folder)
             renewed_token(minio, folder)
     print("The backup works with MinIO.")

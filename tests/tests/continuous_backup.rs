@@ -1,100 +1,10 @@
 //! Continuous backup to a directory, with real processes. `tests/stock/backup_s3.py` has S3, and the city has faults under load.
 
-use crate::backup::Folder;
-use serde_json::Value as Json;
+use crate::backup_place::{Place, run_all, sending, waits_for_state};
 use std::path::{Path, PathBuf};
 use tests::cli::{self, text};
 use tests::cluster_node::ClusterNode;
 use tests::{Client, Cluster, Server, eventually, eventually_or, regions, wait_for};
-
-struct Place {
-    folder: Folder,
-    url: String,
-}
-
-impl Place {
-    fn new() -> Place {
-        Place::at(Folder::new())
-    }
-    /// Before a planned failover a primary waits only one second for the store. An fsync on a busy disk can take longer.
-    fn in_memory() -> Place {
-        Place::at(Folder::below(Path::new("/dev/shm")))
-    }
-    fn at(folder: Folder) -> Place {
-        Place { url: format!("file://{}/place", folder.text()), folder }
-    }
-    fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.folder.text())
-    }
-    /// The directives of a server that writes there.
-    fn args<'a>(&'a self, more: &[&'a str]) -> Vec<&'a str> {
-        [&["--save", "", "--backup-to", &self.url, "--backup-interval-ms", "50"], more].concat()
-    }
-
-    fn tool(&self, command: &str, more: &[&str]) -> std::process::Output {
-        cli::backup(&[&[command, &self.url], more].concat()).output().expect("it runs")
-    }
-    fn json(&self, command: &str, more: &[&str]) -> Json {
-        let ended = self.tool(command, &[more, &["--json"]].concat());
-        assert!(ended.status.success(), "{}", text(&ended));
-        serde_json::from_slice(&ended.stdout).expect("it is JSON")
-    }
-    fn fails(&self, command: &str, more: &[&str]) -> String {
-        let ended = self.tool(command, more);
-        assert_eq!(ended.status.code(), Some(1), "{}", text(&ended));
-        text(&ended)
-    }
-    /// Waits until all that the server has answered can be restored, and returns such a moment.
-    fn reaches(&self, mut client: Client, more: &[&str]) -> String {
-        let now_ms = |client: &mut Client| {
-            client
-                .run("TIME")
-                .split(' ')
-                .zip([1_000_000, 1])
-                .map(|(n, unit)| n.parse::<u64>().unwrap() * unit)
-                .sum::<u64>()
-                / 1000
-        };
-        let (moment, list) = (now_ms(&mut client) + 20, || self.tool("list", &[more, &["--json"]].concat()));
-        let has_it = || {
-            let list: Json = serde_json::from_slice(&list().stdout).unwrap_or_default();
-            let end = list["windows"]
-                .as_array()
-                .and_then(|windows| windows.last())
-                .and_then(|window| window["to_ms"].as_u64());
-            end > Some(moment) && now_ms(&mut client) > moment
-        };
-        eventually_or("the backup has the moment", has_it, || text(&list()));
-        moment.to_string()
-    }
-    fn restored(&self, more: &[&str]) -> Server {
-        Server::shoal(&[&["--save", "", "--restore-from", &self.url], more].concat())
-    }
-    fn objects(&self, kind: &str) -> Vec<PathBuf> {
-        fn below(path: &Path) -> Vec<PathBuf> {
-            let entries = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-            entries.flat_map(|path| if path.is_dir() { below(&path) } else { vec![path] }).collect()
-        }
-        let mut all = below(Path::new(&self.path("place")));
-        all.retain(|path| path.to_str().unwrap().contains(kind) && path.extension().is_none());
-        all.sort();
-        all
-    }
-}
-
-fn waits_for_state(server: &Server, state: &str) {
-    eventually_or(state, || server.info("backup_state") == state, || server.log());
-}
-
-fn sending(place: &Place, more: &[&str]) -> Server {
-    let server = Server::shoal(&place.args(more));
-    waits_for_state(&server, "ok");
-    server
-}
-
-fn run_all(mut client: Client, lines: &[&str]) {
-    lines.iter().for_each(|line| _ = client.ok(line));
-}
 
 const LIBRARY: &str = "FUNCTION LOAD #!lua\tname=lib\nredis.register_function('one',function()return(1)end)";
 
@@ -204,7 +114,7 @@ fn a_damaged_missing_or_foreign_object_fails_the_restore() {
             .contains("2001-01-01T00:00:00.000Z is outside")
     );
     let has_bytes = |path: &&PathBuf| matches!(Vec::from_iter(path.to_str().unwrap().rsplit('-'))[..], [to, from, ..] if to != from);
-    for object in [logs.iter().find(has_bytes).unwrap(), &place.objects("/base/")[0]] {
+    for object in [logs.iter().filter(has_bytes).nth(1).unwrap(), &place.objects("/base/")[0]] {
         let (name, whole) = (object.file_name().unwrap().to_str().unwrap(), std::fs::read(object).unwrap());
         for wrong in [whole[..whole.len() - 1].to_vec(), std::fs::read(logs.last().unwrap()).unwrap()] {
             std::fs::write(object, wrong).unwrap();
@@ -229,45 +139,6 @@ fn a_damaged_missing_or_foreign_object_fails_the_restore() {
     }
     place.json("verify", &key);
     assert_eq!(place.json("fetch", &[&[saved.as_str()], &key[..]].concat())["keys"], 3);
-}
-
-#[test]
-fn a_server_that_ends_sends_its_last_writes_and_its_heir_owns_the_place() {
-    let place = Place::new();
-    let both = ["--restore-from", &place.url];
-    let mut first = sending(&place, &both);
-    first.client().ok("CONFIG SET backup-interval-ms 3600000");
-    first.client().ok("SET last 1");
-    first.shut_down("");
-    let mut heir = sending(&place, &both);
-    assert_eq!((heir.run("GET last").as_str(), place.objects("/owner/").len()), ("1", 2));
-    heir.client().ok("SET newer 1");
-    place.reaches(heir.client(), &[]);
-    heir.kill();
-    heir.start_again();
-    assert_eq!(heir.run("DBSIZE"), "2");
-    waits_for_state(&heir, "ok");
-    first.restart(&place.args(&[]));
-    waits_for_state(&first, "foreign");
-}
-
-#[test]
-fn a_copy_neither_writes_nor_deletes() {
-    let place = Place::new();
-    let mut original = sending(&place, &[]);
-    original.client().ok("SET k 1");
-    place.reaches(original.client(), &[]);
-    let mut twin = Server::stopped();
-    std::fs::copy(original.dir.join("backup-id"), twin.dir.join("backup-id")).unwrap();
-    twin.restart(&place.args(&["--backup-keep", "1", "--backup-base-every", "1"]));
-    let staging = Server::shoal(&place.args(&["--restore-from", &place.url]));
-    [&twin, &staging].into_iter().for_each(|copy| waits_for_state(copy, "foreign"));
-    assert_eq!(staging.run("GET k"), "1");
-    original.shut_down("");
-    twin.kill();
-    twin.start_again();
-    waits_for_state(&twin, "foreign");
-    assert_eq!([place.objects("/term/").len(), place.objects("/owner/").len()], [1, 1]);
 }
 
 #[test]
@@ -367,23 +238,6 @@ fn the_history_of_a_key_has_an_index_that_was_dropped_with_its_documents() {
     place.reaches(server.client(), &[]);
     let shown = text(&place.tool("history", &["k"]));
     assert!(shown.contains("HSET k name anna") && shown.contains("FT.DROPINDEX names DD"), "{shown}");
-}
-
-#[test]
-fn a_detached_replica_changes_no_moment_of_its_primary() {
-    let place = Place::new();
-    let (mut primary, replica) = (sending(&place, &[]), Server::shoal(&place.args(&[])));
-    // It watches the log for three of its intervals.
-    replica.client().ok("CONFIG SET backup-interval-ms 1000");
-    replica.replicate(&primary);
-    waits_for_state(&replica, "ok");
-    run_all(replica.client(), &["REPLICAOF NO ONE", "SET k staging"]);
-    primary.client().ok("SET k production");
-    let moment = place.reaches(primary.client(), &[]);
-    waits_for_state(&replica, "foreign");
-    primary.kill();
-    place.reaches(replica.client(), &[]);
-    assert_eq!(place.restored(&["--restore-at", &moment]).run("GET k"), "production");
 }
 
 #[test]
@@ -489,7 +343,11 @@ fn a_promoted_replica_without_the_key_writes_nothing_into_an_encrypted_backup() 
     primary.kill();
     let objects = place.objects("v1");
     run_all(replica.client(), &["REPLICAOF NO ONE", "SET card secret", "SAVE"]);
-    eventually("it names the remedy", || replica.info("backup_last_error").contains("Set backup-key-file"));
+    eventually("it names the remedy", || {
+        replica
+            .info("backup_last_error")
+            .starts_with("The backup is encrypted, and this node has no key. Set backup-key-file")
+    });
     assert_eq!((replica.info("backup_state"), place.objects("v1")), ("failing".into(), objects));
     replica.kill();
     replica.restart(&place.args(&key));
@@ -531,7 +389,7 @@ fn router(node: &ClusterNode) -> Client {
 #[test]
 fn a_cluster_comes_back_with_another_size() {
     let place = Place::new();
-    let args = place.args(&["--restore-from", &place.url]);
+    let args = place.args(&["--restore-from", &place.url, "--backup-owner", "prod"]);
     let mut old = Cluster::new().shards(3).args(&args).start();
     old.iter().for_each(|node| waits_for_state(&node.server, "ok"));
     let mut client = router(&old[0]);
@@ -651,30 +509,6 @@ fn nodes_that_do_not_share_the_directory_say_so() {
 }
 
 #[test]
-fn late_uploads_of_a_former_primary_do_not_make_a_node_a_copy() {
-    for (later_ms, is_copy) in [(0, false), (600_000, true)] {
-        let place = Place::new();
-        let mut node = Cluster::new().args(&place.args(&[])).start().remove(0);
-        let stamp = place.reaches(node.client(), &[]).parse::<u64>().unwrap() + later_ms;
-        node.server.kill();
-        let (log, mut offset) = (place.objects("/log/").remove(0), 0);
-        let mut upload = || {
-            offset += 1;
-            let name = format!("{stamp:012x}-{:016x}-{offset:016x}-{:016x}", 7, offset + 1);
-            std::fs::write(log.with_file_name(name), "").unwrap();
-        };
-        upload();
-        node.start_again();
-        eventually("it sees the other writer", || {
-            upload();
-            node.server.info("backup_state") == "foreign"
-        });
-        assert_eq!(node.server.dir.join("backup-copy").exists(), is_copy);
-        waits_for_state(&node.server, if is_copy { "foreign" } else { "ok" });
-    }
-}
-
-#[test]
 fn a_hand_over_that_fails_does_not_make_the_backup_incomplete() {
     let place = Place::in_memory();
     // Nothing enters the stream by itself.
@@ -690,44 +524,6 @@ fn a_hand_over_that_fails_does_not_make_the_backup_incomplete() {
     let log = nodes[0].server.log();
     assert!(log.contains("No replica has taken over") && !log.contains("The backup lacks"), "{log}");
     assert_eq!(place.json("fetch", &[&place.path("saved"), "--at", "end"])["keys"], 1);
-}
-
-#[test]
-fn a_former_primary_that_follows_again_is_no_copy() {
-    let place = Place::new();
-    let (mut first, second) = (sending(&place, &[]), Server::shoal(&place.args(&[])));
-    second.replicate(&first);
-    waits_for_state(&second, "ok");
-    first.kill();
-    second.client().ok("REPLICAOF NO ONE");
-    place.reaches(second.client(), &[]);
-    first.start_again();
-    waits_for_state(&first, "foreign");
-    first.replicate(&second);
-    eventually("it is no copy", || !first.dir.join("backup-copy").exists());
-    second.client().ok("FAILOVER");
-    eventually("it serves", || first.run("SET k 1") == "OK");
-    place.reaches(first.client(), &[]);
-    assert_eq!(place.restored(&[]).run("GET k"), "1");
-}
-
-#[test]
-fn a_server_that_has_stood_still_learns_at_once_that_its_place_is_taken_and_can_get_it_back() {
-    let place = Place::new();
-    let original = sending(&place, &[]);
-    original.freeze();
-    let mut heir = sending(&place, &["--restore-from", &place.url]);
-    original.signal(libc::SIGCONT);
-    waits_for_state(&original, "foreign");
-    assert_eq!(place.json("list", &[])["new_owners"].as_array().unwrap().len(), 1);
-    heir.kill();
-    std::fs::remove_file(&place.objects("/owner/")[1]).unwrap();
-    std::fs::remove_dir_all(place.path("place/v1/00000002")).unwrap();
-    original.client().ok("SET k 1");
-    // It looks again after a minute, or when the place is set.
-    original.client().ok(&format!("CONFIG SET backup-to {}/", place.url));
-    place.reaches(original.client(), &[]);
-    assert_eq!(place.restored(&[]).run("GET k"), "1");
 }
 
 #[test]

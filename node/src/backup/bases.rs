@@ -12,6 +12,7 @@ use backup::slots::SlotTable;
 use backup::{Error, Result, Stamp};
 use proto::Slot;
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,8 +26,7 @@ pub const RDB_VERSION: u16 = 12;
 const LOG_BYTES_MIN: usize = 256 << 20;
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Ends if the place turns out to be another's.
-pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) {
+pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) -> Infallible {
     loop {
         while !is_due(sender) {
             tokio::time::sleep(sender.shared.env.until_next(LOOK)).await;
@@ -37,9 +37,7 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) {
         let base = sender.insist("snapshot", async || send_one(sender, target).await).await;
         sender.newest_base.set(Some(base));
         sender.shared.backup.report().bases += 1;
-        if !retention::delete_old(sender, target).await {
-            return;
-        }
+        sender.is_look_due.notify_one();
     }
 }
 
@@ -52,7 +50,7 @@ fn is_due<E: Env>(sender: &Sender<'_, E>) -> bool {
     let period_of = |stamp: Stamp| (stamp + own) / period_ms;
     let log_bytes = shared.feed.committed_end().0.saturating_sub(last.offset);
     let is_long = log_bytes > (4 * last.bytes).max(shared.env.scale().of(LOG_BYTES_MIN) as u64);
-    let now_ms = shared.env.now().wall.0 as u64;
+    let now_ms = sender.now();
     is_long || period_of(now_ms) > period_of(last.stamp) && now_ms >= last.stamp + period_ms / 2
 }
 

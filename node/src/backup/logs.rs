@@ -1,16 +1,21 @@
 //! Sends the stream in objects, one at a time. So a hole in the log of a term is always damage.
+//!
+//! Without writes it sends *heartbeats*: logs without bytes, each of which makes those before it needless (B11).
 
+use super::owner;
 use super::state::Phase;
 use super::term::{Sender, Target};
 use crate::env::Env;
 use crate::shared::Shared;
 use backup::Stamp;
+use backup::log::{Entry, LogReader};
 use backup::mark::{Base, Mark, Saved};
-use backup::name::Kind;
+use backup::name::{Kind, Name};
 use backup::object::{PIECE_BYTES_MAX, log_head};
 use proto::Mono;
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -22,6 +27,16 @@ const NEAR_BYTES: u64 = 64 << 10;
 const NEWEST_CUTS: usize = 64;
 /// Nobody takes a log for ended that has stood still for less than twice this.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// After so many heartbeats the pings in the stream are sent too, which new replicas wait for. Choice: 600 objects a week by default.
+const HEARTBEATS_MAX: usize = 200;
+/// A part of the stream that is longer is sent, without a look whether it has writes.
+const IDLE_BYTES_MAX: u64 = 128 << 10;
+/// So many logs stay behind a heartbeat before it is deleted, since a listing may miss both what comes and what goes during it.
+const LOGS_BEHIND_HEARTBEAT: usize = 2;
+/// Heartbeats that wait to be deleted. Beyond it they stay until `backup-keep` has passed.
+const REPLACED_MAX: usize = 1000;
+/// The node's file of terms is written when the log has gone on by this. A copy of that file is known as one from then on.
+const STAMP_AHEAD_MS: u64 = 1000;
 
 /// No write behind the offset counts at the stamp or below (B5).
 #[derive(Clone, Copy)]
@@ -71,6 +86,41 @@ impl Cuts {
     }
 }
 
+#[derive(Default)]
+pub struct Heartbeats {
+    /// The newest logs of any kind.
+    newest: RefCell<VecDeque<Name>>,
+    replaced: RefCell<Vec<Name>>,
+    added: Notify,
+}
+
+impl Heartbeats {
+    fn note_log(&self, name: Name) {
+        let (mut newest, mut replaced) = (self.newest.borrow_mut(), self.replaced.borrow_mut());
+        newest.push_back(name);
+        if newest.len() > LOGS_BEHIND_HEARTBEAT
+            && let Some(oldest) = newest.pop_front().filter(Name::is_heartbeat)
+            && replaced.len() < REPLACED_MAX
+        {
+            replaced.push(oldest);
+            self.added.notify_one();
+        }
+    }
+}
+
+/// One that cannot be deleted stays until `backup-keep` has passed.
+pub async fn delete_heartbeats<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) -> Infallible {
+    loop {
+        sender.heartbeats.added.notified().await;
+        let replaced = sender.heartbeats.replaced.take();
+        for name in replaced.iter().filter(|_| sender.settings.borrow().keep_s > 0) {
+            if let Err(error) = target.place.delete(name.to_string()).await {
+                tracing::debug!("{name} stays. {error}");
+            }
+        }
+    }
+}
+
 fn is_ending<E: Env>(shared: &Shared<E>) -> bool {
     shared.backup.last_stamp.load(Ordering::Relaxed) != 0
 }
@@ -89,12 +139,27 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, parent: Op
         stamp: parent.map_or(0, |parent| parent.stamp),
     };
     let (mut base, mut begun) = (parent.map(|parent| parent.base), Mono(0));
+    // The first log of a term is no heartbeat: it may begin within a write.
+    let mut heartbeats = HEARTBEATS_MAX;
     loop {
-        let end = next_end(sender, sent, begun, base.is_none()).await;
+        let mut end = next_end(sender, sent, begun, base.is_none()).await;
+        if heartbeats < HEARTBEATS_MAX && can_wait(sender, sent.offset, end.offset) {
+            (end.offset, heartbeats) = (sent.offset, heartbeats + 1);
+        } else {
+            // An object of the greatest size may end within a write.
+            let is_full = end.offset - sent.offset >= shared.env.scale().of(PIECE_BYTES_MAX) as u64;
+            heartbeats = if is_full { HEARTBEATS_MAX } else { 0 };
+        }
+        if end.offset == sent.offset && end.stamp <= sent.stamp {
+            // A held transaction keeps the stamp where it is.
+            heartbeats = HEARTBEATS_MAX;
+            continue;
+        }
+        note_stamp(shared, end.stamp).await;
         let previous = std::mem::replace(&mut begun, shared.env.now().mono);
         send_object(sender, target, sent.offset, end).await?;
         if shared.env.now().mono.since(previous) > 2 * sender.settings.borrow().interval.max(PAUSE_MIN) {
-            sender.has_stalled.notify_one();
+            sender.is_look_due.notify_one();
         }
         sent = end;
         let is_reached = |base: &Base| base.offset <= sent.offset && base.stamp <= sent.stamp;
@@ -110,10 +175,49 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, parent: Op
             kept.advance(sent.offset);
             kept.saved = saved;
         })?;
-        if let Some(saved) = saved {
-            tell(shared, saved);
+        let Some(saved) = saved else { continue };
+        let is_last = || (1..=saved.stamp).contains(&shared.backup.last_stamp.load(Ordering::Relaxed));
+        let has_ended = is_last();
+        if has_ended {
+            note_end(shared, Some(saved.offset)).await;
+        }
+        tell(shared, saved);
+        if has_ended {
+            // Unless the shutdown is given up, the log ends here.
+            sender.until(|| !is_last()).await;
+            note_end(shared, None).await;
         }
     }
+}
+
+/// B9: the node's file has a stamp before the store has it.
+async fn note_stamp<E: Env>(shared: &Shared<E>, stamp: Stamp) {
+    let noted = shared.backup.own_terms().as_ref().and_then(|own| Some(own.last()?.stamp_max));
+    if noted < Some(stamp) {
+        owner::change_last_term(shared, |own| own.stamp_max = stamp + STAMP_AHEAD_MS).await;
+    }
+}
+
+async fn note_end<E: Env>(shared: &Shared<E>, end_offset: Option<u64>) {
+    owner::change_last_term(shared, |own| own.end_offset = end_offset).await;
+}
+
+/// Whether this part of the stream has only pings, and neither a base nor a replica waits for the store to have it.
+fn can_wait<E: Env>(sender: &Sender<'_, E>, from: u64, to: u64) -> bool {
+    let is_awaited = from < sender.awaited_offset.get()
+        || sender.newest_base.get().is_none_or(|base| from < base.offset)
+        || is_ending(sender.shared);
+    if is_awaited || to - from > IDLE_BYTES_MAX.min(sender.settings.borrow().buffer_bytes / 4) {
+        return false;
+    }
+    let Some(Ok(pieces)) = sender.kept(|kept| kept.reader.pieces((to - from) as usize)) else { return false };
+    let (mut reader, mut is_idle) = (LogReader::new(0), true);
+    let mut note = |_, entry: Entry<'_>| match entry {
+        Entry::Mark(Mark::Saved(_)) => {}
+        Entry::Command { args, .. } if args[0].eq_ignore_ascii_case(b"SELECT") => {}
+        _ => is_idle = false,
+    };
+    pieces.iter().all(|piece| reader.push(piece, &mut note).is_ok()) && is_idle && reader.is_between_writes()
 }
 
 /// Waits until an object is due, and says where it ends.
@@ -168,7 +272,9 @@ async fn send_object<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, from: u
     let join =
         move || [log_head(&flushes).into()].into_iter().chain(pieces).collect::<Vec<bytes::Bytes>>().concat();
     let content = sender.shared.env.blocking(join).await;
-    sender.write("log", target, sender.name(target, end.stamp, kind), content).await;
+    let name = sender.name(target, end.stamp, kind);
+    sender.write("log", target, name, content).await;
+    sender.heartbeats.note_log(name);
     Some(())
 }
 

@@ -12,11 +12,12 @@ use proto::ShardId;
 use replication::stamps::Clock;
 use std::sync::atomic::Ordering;
 
-pub fn clock<E: Env>(env: &E) -> Clock {
-    let (env, lacks_marks) = (env.clone(), env.lacks_rule("B1"));
+pub fn clock<E: Env>(shared: &Shared<E>) -> Clock {
+    let (env, lacks_marks) = (shared.env.clone(), shared.env.lacks_rule("B1"));
+    let steady = shared.backup.clock.clone();
     let mark: fn(Stamp) -> Vec<u8> =
         if lacks_marks { |_| Mark::Time(0).command() } else { |stamp| Mark::Time(stamp).command() };
-    Clock { now_ms: Box::new(move || env.now().wall.0.max(0) as u64), mark }
+    Clock { now_ms: Box::new(move || steady.read(env.now())), mark }
 }
 
 pub fn slot_table(topology: &Topology, shard: ShardId) -> SlotTable {

@@ -1,12 +1,14 @@
 //! Who may write to a place. It has one owner: a cluster, or a single server with its replicas. Stores differ in their conditional
 //! writes, so a claimant writes its object, lists, and withdraws if it sees a rival.
 //!
-//! A copy of the owner's directory has the owner's id. So a process watches the log before it writes, and is *foreign* if that grows.
+//! The node's files say who it is, and which terms it has written. `admission.rs` holds them against the store.
 
 use super::place::Place;
+use crate::config::backup::access;
 use crate::env::Env;
 use crate::shared::Shared;
 use backup::name::{Kind, Name, Owner, OwnerId};
+use backup::own_terms::{OwnTerm, OwnTerms};
 use backup::{Error, Result};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -14,7 +16,10 @@ use std::time::Duration;
 use storage::disk::write_atomic;
 
 /// The id of a single server.
-const ID_FILE: &str = "backup-id";
+pub const ID_FILE: &str = "backup-id";
+const TERMS_FILE: &str = "backup-terms";
+/// An owner's object has this, and then `backup-owner`. Those of releases before that directive are empty.
+const NAME_PREFIX: &str = "name ";
 /// Names the place to which another process with this node's id writes. This node never does then, also while that one is down.
 pub const COPY_FILE: &str = "backup-copy";
 /// A log whose newest stamp is older than this, and three intervals, is listed again without a wait. Choice: far above the skew of clocks.
@@ -29,6 +34,8 @@ pub struct Identity {
     pub proven: Option<(String, Owner)>,
     /// [`COPY_FILE`] has been removed.
     pub is_no_copy: bool,
+    /// This process has been a replica of the place's writer. So it is a primary by a command, and not by a copy of files.
+    pub has_followed: bool,
 }
 
 impl Identity {
@@ -38,21 +45,29 @@ impl Identity {
         if let Some(id) = self.id {
             return Ok(id);
         }
-        let id = match read(&shared.env, ID_FILE).await? {
-            Some(text) => OwnerId::from_hex(text.as_bytes())
-                .ok_or_else(|| Error::Local(format!("The file {ID_FILE} has no id of 40 hex digits")))?,
-            None => {
-                let id = proto::NodeId(std::array::from_fn(|_| shared.env.rand() as u8));
-                write(&shared.env, ID_FILE, id.to_string()).await.map(|()| id)?
-            }
-        };
+        let Some(text) = read(&shared.env, ID_FILE).await? else { return self.new_id(shared).await };
+        let id = OwnerId::from_hex(text.as_bytes())
+            .ok_or_else(|| Error::Local(format!("The file {ID_FILE} has no id of 40 hex digits")))?;
+        Ok(*self.id.insert(id))
+    }
+
+    pub async fn new_id<E: Env>(&mut self, shared: &Shared<E>) -> Result<OwnerId> {
+        let id = proto::NodeId(std::array::from_fn(|_| shared.env.rand() as u8));
+        write(&shared.env, ID_FILE, id.to_string()).await?;
         Ok(*self.id.insert(id))
     }
 
     /// At a replica. One that follows the place's writer is no copy, though it was taken for one as a former primary that came back.
     pub async fn follow<E: Env>(&mut self, shared: &Shared<E>) {
-        self.learn(shared).await;
         let follows_writer = shared.backup.kept().as_ref().is_some_and(|kept| kept.saved.is_some());
+        if let Ok(own) = own_terms(shared).await {
+            self.has_followed = follows_writer || own.followed.is_some();
+            let location = Some(access(&shared.config(), "backup-to").location());
+            if follows_writer && own.followed != location {
+                change_own_terms(shared, |own| own.followed = location).await;
+            }
+        }
+        self.learn(shared).await;
         if follows_writer && !self.is_no_copy {
             self.is_no_copy = true;
             if let Err(error) = remove(&shared.env, COPY_FILE).await {
@@ -72,6 +87,40 @@ impl Identity {
             tracing::warn!("{error}. After a restart this server cannot go on with its primary's backup");
         }
     }
+}
+
+/// Reads their file, the first time.
+pub async fn own_terms<E: Env>(shared: &Shared<E>) -> Result<OwnTerms> {
+    if let Some(own) = shared.backup.own_terms().clone() {
+        return Ok(own);
+    }
+    let text = read(&shared.env, TERMS_FILE).await?.unwrap_or_default();
+    let own = OwnTerms::parse(&text)
+        .ok_or_else(|| Error::Local(format!("The file {TERMS_FILE} is damaged. Remove it")))?;
+    Ok(shared.backup.own_terms().get_or_insert(own).clone())
+}
+
+/// [`own_terms`] has read them. A full disk must not stop the backup, so a file that cannot be written is removed.
+pub async fn change_own_terms<E: Env>(shared: &Shared<E>, change: impl FnOnce(&mut OwnTerms)) {
+    change(shared.backup.own_terms().get_or_insert_default());
+    let (state, disk) = (shared.backup.clone(), shared.env.disk());
+    let save = move || {
+        let _writing = proto::lock(&state.writing_own_terms);
+        let text = state.own_terms().as_ref().map(OwnTerms::encode).unwrap_or_default();
+        if let Err(error) = write_atomic(&*disk, TERMS_FILE, text.as_bytes())
+            && disk.remove(TERMS_FILE).is_ok()
+        {
+            tracing::warn!(
+                "{}. After a restart the backup waits for three intervals",
+                unusable(TERMS_FILE, &error)
+            );
+        }
+    };
+    shared.env.blocking(save).await;
+}
+
+pub async fn change_last_term<E: Env>(shared: &Shared<E>, change: impl FnOnce(&mut OwnTerm)) {
+    change_own_terms(shared, |all| change(all.last_mut().expect("a term has begun"))).await;
 }
 
 /// A small file of the node, without the spaces around its text.
@@ -104,7 +153,7 @@ pub fn unusable(path: &str, error: &io::Error) -> Error {
 }
 
 /// The owner of a place, which is `id` if it had none. With `inherits` it is `id` in any case, unless a rival is quicker.
-pub async fn claim<E: Env>(place: &Place<E>, id: OwnerId, mut inherits: bool) -> Result<Owner> {
+pub async fn claim<E: Env>(place: &Place<E>, id: OwnerId, name: &str, mut inherits: bool) -> Result<Owner> {
     loop {
         let owners = place.owners().await?;
         let number = owners.last().map_or(0, |owner| owner.number);
@@ -118,12 +167,25 @@ pub async fn claim<E: Env>(place: &Place<E>, id: OwnerId, mut inherits: bool) ->
             }
             [other, ..] if !inherits => return Ok(other),
             _ => {
-                let own = Owner { number: number.saturating_add(1), id };
-                place.put(&place.seal(own.to_string(), Vec::new()).await).await?;
+                put_owner(place, Owner { number: number.saturating_add(1), id }, name).await?;
                 inherits = false;
             }
         }
     }
+}
+
+/// `name` is the value of `backup-owner`.
+pub async fn put_owner<E: Env>(place: &Place<E>, owner: Owner, name: &str) -> Result<()> {
+    place.put(&place.seal(owner.to_string(), format!("{NAME_PREFIX}{name}").into()).await).await
+}
+
+/// Whether a `backup-owner` gives the right to succeed an owner. One of an earlier release has no name, and any will do.
+pub async fn is_heir<E: Env>(place: &Place<E>, owner: Owner, name: &str) -> Result<bool> {
+    if name.is_empty() {
+        return Ok(false);
+    }
+    let content = place.read_named(owner.to_string()).await?;
+    Ok(content.is_empty() || content == format!("{NAME_PREFIX}{name}").as_bytes())
 }
 
 /// Whether another process has written logs below `prefix` since the listing `known`, however old that is. It may take three intervals

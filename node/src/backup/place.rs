@@ -12,9 +12,12 @@ use backup::{Error, Result};
 use futures_util::{Stream, StreamExt, stream};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Small objects that are read at a time. Choice: a day of a quiet shard's log takes a minute at 30 ms for each.
 pub const READS_MAX: usize = 8;
+/// The same for tables of slots, which are smaller still. A busy shard has 10,000 in a week.
+const TABLE_READS_MAX: usize = 32;
 /// Damage that so many listings show is real.
 const SURVEYS_MAX: usize = 3;
 /// Of what a store has answered.
@@ -27,13 +30,25 @@ pub struct Place<E> {
     keys: Arc<Keys>,
     /// A directory that is not there counts as empty, since the node will make it.
     may_be_missing: bool,
+    /// `Some`: a read that the store refuses is repeated without end. It is told why, and says how long to wait.
+    on_failure: Option<Arc<dyn Fn(&Error) -> Duration + Send + Sync>>,
 }
 
 impl<E: Env> Place<E> {
     pub async fn open(env: &E, access: &Access, may_be_missing: bool) -> Result<Place<E>> {
         let (own, access) = (env.clone(), access.clone());
         let (store, keys) = env.blocking(move || own.open_store(&access)).await.map_err(Error::Local)?;
-        Ok(Place { env: env.clone(), store, keys: Arc::new(keys), may_be_missing })
+        Ok(Place { env: env.clone(), store, keys: Arc::new(keys), may_be_missing, on_failure: None })
+    }
+
+    /// The same place for a restore that waits for the store, and then goes on where it was.
+    pub(crate) fn waiting(self, on_failure: impl Fn(&Error) -> Duration + Send + Sync + 'static) -> Place<E> {
+        Place { on_failure: Some(Arc::new(on_failure)), ..self }
+    }
+
+    /// Why a call that is under way repeats its request.
+    pub(crate) fn trouble(&self) -> Option<Error> {
+        Some(failed("A request to the store is repeated", &io::Error::other(self.store.trouble()?)))
     }
 
     pub fn clock_ahead_ms(&self) -> Option<i64> {
@@ -83,7 +98,7 @@ impl<E: Env> Place<E> {
         let shards = Catalogue::of_all(self.names(name::ROOT).await?);
         let reads = stream::iter(Backup::slot_objects(&shards))
             .map(|name| async move { (name, self.table(name).await) });
-        let mut reads = std::pin::pin!(reads.buffered(READS_MAX));
+        let mut reads = std::pin::pin!(reads.buffered(TABLE_READS_MAX));
         let mut backup = Backup { shards, ..Backup::default() };
         while let Some((name, table)) = reads.next().await {
             match table {
@@ -108,36 +123,53 @@ impl<E: Env> Place<E> {
         }
     }
 
-    /// Fails if this node has no key, and the last writer of the shard had one. A new shard goes by the other shards.
+    /// Fails if this node lacks the key of the shard's last writer. A new shard goes by the other shards.
     pub async fn check_encryption(&self, home: Home) -> Result<()> {
-        if !self.keys.is_empty() {
-            return Ok(());
-        }
         let mut names = self.names(&format!("{home}term/")).await?;
         // The object of a term may be old enough for the store to have archived it.
         names.extend(self.names(&format!("{home}base/")).await?);
         if names.is_empty() {
             names = self.names(name::ROOT).await?;
+            // A new owner may have a new key. Without any key it would write in the clear beside encrypted objects.
+            names.retain(|name| name.home.number == home.number || self.keys.is_empty());
         }
         names.retain(|name| matches!(name.kind, Kind::Begin(_) | Kind::BaseEnd { .. }));
-        let Some(newest) = names.into_iter().max_by_key(|name| (name.home.number, name.stamp)) else {
-            return Ok(());
-        };
-        let bytes = self.call(move |store| store.get(&newest.to_string())).await;
-        let unknown = format!(
-            "The backup may be encrypted. Make {newest} readable, or set another backup-to. The store says"
-        );
-        if object::is_encrypted(&bytes.map_err(|error| failed(&unknown, &error))?) {
-            return Err(Error::Local(
-                "The backup is encrypted, and this node has no key. Set backup-key-file, or give it another backup-to".into(),
-            ));
+        match names.into_iter().max_by_key(|name| (name.home.number, name.stamp)) {
+            Some(newest) => self.check_key(newest).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 
-    /// The content of an object, checked.
+    /// Fails if an object cannot be fetched, or is encrypted with a key that this node lacks.
+    pub(crate) async fn check_key(&self, name: Name) -> Result<()> {
+        let bytes = self.call(move |store| store.get(&name.to_string())).await;
+        let unknown = format!("Make {name} readable, or set another backup-to. The store says");
+        if self.keys.has_key_of(&bytes.map_err(|error| failed(&unknown, &error))?) {
+            return Ok(());
+        }
+        Err(Error::Local(match self.keys.is_empty() {
+            true => "The backup is encrypted, and this node has no key. Set backup-key-file, or give it another backup-to".into(),
+            false => "The backup is encrypted with a key that this node lacks. Add it to backup-key-file, or give the node another backup-to".into(),
+        }))
+    }
+
+    /// The content of an object, checked. A heartbeat is not fetched: its name says all, and its writer may have deleted it since.
     pub async fn read(&self, name: Name) -> Result<Vec<u8>> {
-        let (keys, name) = (self.keys.clone(), name.to_string());
+        if name.is_heartbeat() {
+            return Ok(object::log_head(&[]));
+        }
+        loop {
+            match (self.read_named(name.to_string()).await, &self.on_failure) {
+                (Err(error @ Error::Store(_)), Some(on_failure)) => {
+                    tokio::time::sleep(on_failure(&error)).await
+                }
+                (result, _) => return result,
+            }
+        }
+    }
+
+    pub(crate) async fn read_named(&self, name: String) -> Result<Vec<u8>> {
+        let keys = self.keys.clone();
         let read = move |store: &dyn Store| match store.get(&name) {
             Ok(bytes) => keys.open(&name, bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -173,6 +205,9 @@ impl<E: Env> Place<E> {
         self.call(move |store| store.put(&own.1, &own.0))
             .await
             .map_err(|error| failed("An object cannot be written", &error))
+    }
+    pub(crate) async fn put_probe(&self) -> Result<()> {
+        self.put(&Sealed(Arc::new((Vec::new(), name::PROBE.into())))).await
     }
     pub async fn delete(&self, name: String) -> Result<()> {
         self.call(move |store| store.delete(&name))
@@ -225,7 +260,7 @@ mod tests {
 
     fn place_with(listings: Vec<Vec<Kind>>) -> Place<Real> {
         let (env, store) = (Real::new(Arc::new(storage::MemDisk::new())), Listings(listings.into()));
-        Place { env, store: Arc::new(store), keys: Arc::default(), may_be_missing: false }
+        Place { env, store: Arc::new(store), keys: Arc::default(), may_be_missing: false, on_failure: None }
     }
 
     async fn survey(listings: Vec<Vec<Kind>>) -> Result<Backup> {

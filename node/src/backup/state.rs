@@ -1,8 +1,11 @@
 //! What all threads see of continuous backup: the part of the stream that is kept for the store, and what INFO shows.
 
 use backup::Stamp;
+use backup::clock::SteadyClock;
 use backup::mark::{Mark, Saved};
-use proto::{Offset, WallMs, lock};
+use backup::name::Term;
+use backup::own_terms::OwnTerms;
+use proto::{Now, Offset, lock};
 use replication::feed::{Feed, Keep, Reader, Wake};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -12,11 +15,28 @@ use tokio::sync::Notify;
 
 /// Longer than a failover or a slow upload takes.
 const SILENCE: Duration = Duration::from_secs(30);
+/// A replica whose clock is further ahead of the log begins with a base when it is promoted. The step would count as time in the backup.
+const REPLICA_AHEAD_MS_MAX: u64 = 3_600_000;
+/// Of former primaries that follow this node, the newest are remembered.
+const FOLLOWERS_MAX: usize = 16;
+/// `REPLCONF shoal-backup-term TERM`: the replica has written this term of the backup, and writes no more.
+pub(crate) const TERM_OPTION: &str = "shoal-backup-term";
+/// The auxiliary field of a snapshot that was taken during a term: `TERM OFFSET`.
+pub(crate) const POSITION_AUX: &[u8] = b"shoal-backup-position";
 
 pub struct BackupState {
     feed: Arc<Feed>,
     kept: Mutex<Option<Kept>>,
     report: Mutex<Report>,
+    pub clock: Arc<SteadyClock>,
+    /// `None`: the file has not been read.
+    own_terms: Mutex<Option<OwnTerms>>,
+    /// Held while that file is written.
+    pub writing_own_terms: Mutex<()>,
+    /// Terms whose writers have become replicas of this node.
+    followers: Mutex<VecDeque<Term>>,
+    /// BACKUP TAKEOVER has come, and the backup's task has not carried it out yet.
+    pub is_takeover_asked: AtomicBool,
     /// The configuration has changed, or the node is about to end.
     pub changed: Notify,
     pub settings_changes: AtomicU64,
@@ -43,9 +63,10 @@ pub struct Kept {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Phase {
+    /// There is no place, or this node belongs to no shard.
     #[default]
     Off,
-    /// The cluster has slots without an owner, is being restored, or has not given this node a shard.
+    /// The cluster has slots without an owner, is being restored, or has not made this node the primary yet.
     Waiting,
     Following,
     /// It has not made a moment restorable yet.
@@ -61,6 +82,10 @@ pub struct Report {
     pub restorable: Option<Stamp>,
     /// As a replica it has all that the store lacks.
     may_take_over: bool,
+    /// Whether this replica could read the newest base, and write. `None`: it has not tried yet.
+    pub can_use_place: Option<bool>,
+    /// It waits to see whether another process still writes the log.
+    pub is_watching: bool,
     /// When the place was set.
     since: Stamp,
     pub gaps: u64,
@@ -79,17 +104,26 @@ impl Report {
             Phase::Foreign => "foreign",
             _ if !self.troubles.is_empty() => "failing",
             Phase::Sending => "ok",
-            Phase::Following if self.may_take_over => "ok",
+            Phase::Following if self.can_use_place == Some(false) => "failing",
+            Phase::Following if self.may_take_over && self.can_use_place.is_some() => "ok",
             _ => "starting",
         }
     }
 
     /// The age of the newest moment that can be restored. Without one, the time since the place was set.
-    pub fn lag_ms(&self, now: WallMs) -> u64 {
+    pub fn lag_ms(&self, now: Stamp) -> u64 {
         if self.phase == Phase::Off {
             return 0;
         }
-        (now.0 as u64).saturating_sub(self.restorable.unwrap_or(self.since))
+        now.saturating_sub(self.restorable.unwrap_or(self.since))
+    }
+
+    /// Whether uploads are refused for lack of room, in the words of S3's kin or of a file system.
+    pub fn is_store_full(&self) -> bool {
+        let says_so = |text: &String| {
+            ["quota", "storagefull", "no space left"].iter().any(|word| text.to_lowercase().contains(word))
+        };
+        ["log", "base"].iter().filter_map(|job| self.troubles.get(job)).any(says_so)
     }
 
     /// Whether it would, as a primary.
@@ -98,7 +132,7 @@ impl Report {
     }
 
     /// A replica hears of each object, so silence means that its primary sends none.
-    pub fn watch_primary(&mut self, now: WallMs, interval: Duration) {
+    pub fn watch_primary(&mut self, now: Stamp, interval: Duration) {
         if self.restorable.is_some() && Duration::from_millis(self.lag_ms(now)) > SILENCE + 2 * interval {
             self.last_error = "The primary of this replica does not send its backup".into();
             self.troubles.insert("primary", self.last_error.clone());
@@ -107,8 +141,19 @@ impl Report {
 
     /// This node sends nothing.
     pub fn wait(&mut self, phase: Phase) {
-        self.phase = phase;
+        (self.phase, self.is_watching) = (phase, false);
         self.troubles.clear();
+    }
+
+    pub fn note_gap(&mut self, why: &str) {
+        self.last_error = format!("The backup has a gap: {why}. It goes on with a new base");
+        self.gaps += 1;
+        tracing::warn!("{}", self.last_error);
+    }
+
+    /// The moments so far are those of another clock, so the lag counts from now.
+    pub fn forget_moments(&mut self, now: Stamp) {
+        (self.restorable, self.since) = (None, now);
     }
 }
 
@@ -123,6 +168,11 @@ impl BackupState {
             feed,
             kept: Mutex::default(),
             report: Mutex::default(),
+            clock: Arc::default(),
+            own_terms: Mutex::default(),
+            writing_own_terms: Mutex::default(),
+            followers: Mutex::default(),
+            is_takeover_asked: AtomicBool::new(false),
             changed: Notify::new(),
             settings_changes: AtomicU64::new(0),
             last_stamp: AtomicU64::new(0),
@@ -140,12 +190,37 @@ impl BackupState {
         lock(&self.kept)
     }
 
+    pub fn own_terms(&self) -> MutexGuard<'_, Option<OwnTerms>> {
+        lock(&self.own_terms)
+    }
+    /// The last one that this node has written.
+    pub fn last_term(&self) -> Option<Term> {
+        Some(self.own_terms().as_ref()?.last()?.term)
+    }
+
+    pub fn add_follower(&self, term: Term) {
+        let mut followers = lock(&self.followers);
+        followers.retain(|known| *known != term);
+        followers.push_front(term);
+        followers.truncate(FOLLOWERS_MAX);
+    }
+    pub fn is_followed_by(&self, term: Term) -> bool {
+        lock(&self.followers).contains(&term)
+    }
+
+    /// The value of [`POSITION_AUX`] for a snapshot at this offset. `None`: the node neither sends nor follows a term.
+    pub fn position(&self, offset: Offset) -> Option<String> {
+        let term =
+            self.kept().as_ref().and_then(|kept| kept.saved.map(|saved| saved.term).or(kept.sender))?;
+        Some(format!("{:016x} {}", term.0, offset.0))
+    }
+
     /// There is another place, or none.
-    pub fn begin_anew(&self, forgets_stream: bool, now: WallMs) {
+    pub fn begin_anew(&self, forgets_stream: bool, now: Now) {
         if forgets_stream {
             self.forget_stream();
         }
-        *self.report() = Report { since: now.0 as u64, ..Report::default() };
+        *self.report() = Report { since: self.clock.read(now), ..Report::default() };
     }
 
     /// The data were replaced outside of the stream, or the store will not get it.
@@ -193,18 +268,24 @@ impl BackupState {
     }
 
     fn hear_saved(&self, saved: &Saved) {
+        let is_ahead = || self.feed.stamp() > saved.stamp + REPLICA_AHEAD_MS_MAX;
+        if is_ahead() {
+            // The primary's clock may have been ahead, and has been corrected.
+            self.feed.restart_stamp(0);
+        }
         self.feed.raise_stamp(saved.stamp + 1);
         self.report().restorable = Some(saved.stamp);
         // Marks before the first of these were not noted, so the stream is kept from there.
         let mut guard = self.kept();
         let kept = guard.get_or_insert_with(|| self.keep_from_end());
         let is_held = (kept.reader.position()..=self.feed.committed_end()).contains(&Offset(saved.offset));
-        (kept.sender, kept.saved) = (None, is_held.then_some(*saved));
+        let may_take_over = is_held && !is_ahead();
+        (kept.sender, kept.saved) = (None, may_take_over.then_some(*saved));
         if is_held {
             kept.advance(saved.offset);
         }
         drop(guard);
-        self.report().may_take_over = is_held;
+        self.report().may_take_over = may_take_over;
     }
 }
 

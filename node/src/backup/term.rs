@@ -1,14 +1,16 @@
 //! One term: the time for which a primary writes under one random name (B7). It goes on from the log of another term if the node has
 //! kept the rest of that, and otherwise begins with a base.
 
-use super::logs::{self, Cuts};
-use super::owner::{self, COPY_FILE, Identity};
-use super::place::Place;
+use super::admission::Admission;
+use super::logs::{self, Cuts, Heartbeats};
+use super::owner::{self, Identity};
+use super::place::{Place, Sealed};
 use super::state::{Kept, Phase};
-use super::{LOOK, bases};
+use super::{LOOK, bases, retention};
 use crate::config::backup::Settings;
 use crate::env::Env;
 use crate::shared::Shared;
+use backup::clock::AHEAD_MS_MAX;
 use backup::mark::{Base, Saved};
 use backup::name::{Fork, Home, Kind, Name, Owner, OwnerId, SINGLE, Term};
 use backup::{Error, Stamp};
@@ -24,10 +26,10 @@ use tokio::sync::Notify;
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(20));
 /// A call that takes longer is shown as failing.
 const SLOW: Duration = Duration::from_secs(15);
+/// A call that takes longer shows why its request is repeated.
+const TROUBLE_LOOK: Duration = Duration::from_secs(1);
 /// Between two looks at who owns the place.
 pub const OWNER_LOOK: Duration = Duration::from_secs(60);
-/// For so long a former primary that is cut off may go on writing. Whoever is beside it for longer was promoted to be a copy.
-const RIVAL_PATIENCE: Duration = Duration::from_secs(600);
 
 /// For what a node is the primary.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,15 +49,13 @@ pub fn role<E: Env>(shared: &Shared<E>) -> Result<Role, Phase> {
     }
     let (topology, view) = (shared.topology.load_full(), shared.view.load_full());
     let (topology, view) = topology.zip(view).ok_or(Phase::Waiting)?;
-    let shard = topology
-        .shard_of(view.myself)
-        .filter(|shard| shard.primary.node == view.myself)
-        .ok_or(Phase::Waiting)?;
+    let shard = topology.shard_of(view.myself).ok_or(Phase::Off)?;
     let owned: usize =
         topology.owners.iter().map(|owned| owned.range.last.index() + 1 - owned.range.first.index()).sum();
     // A node that has not joined yet is a cluster of its own, and must not claim the place.
     let is_formed = owned == Slot::COUNT || shared.backup.kept().is_some();
     if !is_formed
+        || shard.primary.node != view.myself
         || shared.replication.tenure() != shard.epoch
         || shared.backup.is_restoring.load(Ordering::Relaxed)
     {
@@ -75,12 +75,16 @@ pub struct Sender<'a, E: Env> {
     pub newest_base: Cell<Option<Base>>,
     /// The log is sent up to this offset without waiting for the interval.
     pub awaited_offset: Cell<u64>,
-    /// The log has stood still for so long that another may have taken the place.
-    pub has_stalled: Notify,
+    /// There is a new base, or the log has stood still for so long that another may have taken the place.
+    pub is_look_due: Notify,
     /// Objects that it has written, and that the next look at the place is to find there.
     pub unchecked: RefCell<Vec<Name>>,
     /// It has had a part of the stream to send.
-    has_stream: Cell<bool>,
+    pub has_stream: Cell<bool>,
+    /// Once it is open.
+    pub place: RefCell<Option<Place<E>>>,
+    /// Heartbeats that later logs have replaced, and that are to be deleted.
+    pub heartbeats: Heartbeats,
 }
 
 /// Where a term writes, once it knows that it may.
@@ -90,17 +94,15 @@ pub struct Target<E> {
     pub home: Home,
 }
 
-/// Another process that writes the shard's log.
-enum Rival {
-    None,
-    /// It has written for a while after this node became a primary.
-    Stopped,
-    Writing,
-}
-
 /// Returns when the term has ended.
 pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settings, identity: &mut Identity) {
     let term = Term(if shared.env.lacks_rule("B7") { 0 } else { shared.env.rand() });
+    let now = shared.backup.clock.read(shared.env.now());
+    if shared.feed.stamp() > now + AHEAD_MS_MAX && !shared.env.lacks_rule("B10") {
+        shared.backup.forget_stream();
+        shared.backup.report().forget_moments(now);
+        shared.feed.restart_stamp(now);
+    }
     let parent = {
         let mut kept = shared.backup.kept();
         kept.take_if(|kept| kept.saved.is_none_or(|saved| saved.shard != role.shard));
@@ -117,9 +119,11 @@ pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settin
         cuts: Cuts::default(),
         newest_base,
         awaited_offset: Cell::new(0),
-        has_stalled: Notify::new(),
+        is_look_due: Notify::new(),
         unchecked: RefCell::default(),
         has_stream,
+        place: RefCell::default(),
+        heartbeats: Heartbeats::default(),
     };
     shared.backup.report().wait(if parent.is_some() { Phase::Sending } else { Phase::Starting });
     tokio::select! {
@@ -144,6 +148,10 @@ impl<E: Env> Sender<'_, E> {
             if state.limit(self.settings.borrow().buffer_bytes) {
                 return self.note_gap("more than backup-buffer has waited for the store");
             }
+            // Several small steps back may add up.
+            if shared.feed.stamp() > self.now() + AHEAD_MS_MAX && !shared.env.lacks_rule("B10") {
+                return;
+            }
             logs::tell_new_replicas(self, &mut replicas);
             match self.kept(|_| ()) {
                 Some(()) => self.cuts.add(shared),
@@ -156,10 +164,11 @@ impl<E: Env> Sender<'_, E> {
     }
 
     pub fn note_gap(&self, why: &str) {
-        let text = format!("The backup has a gap: {why}. It goes on with a new base");
-        tracing::warn!("{text}");
-        let mut report = self.shared.backup.report();
-        (report.gaps, report.last_error) = (report.gaps + 1, text);
+        self.shared.backup.report().note_gap(why);
+    }
+
+    pub fn now(&self) -> Stamp {
+        self.shared.backup.clock.read(self.shared.env.now())
     }
 
     /// `None`: this term has not the stream, or no more.
@@ -173,131 +182,59 @@ impl<E: Env> Sender<'_, E> {
 
     /// Ends when the place is not this node's, or no more.
     async fn send(&self, parent: Option<Saved>, identity: &mut Identity) {
-        let (shared, mut begun) = (self.shared, self.shared.feed.stamp() + 1);
-        let access = self.settings.borrow().access.clone();
-        let place = self.insist("open", async || Place::open(&shared.env, &access, true).await).await;
-        let id = match self.role.cluster {
-            Some(id) => id,
-            None => self.insist("open", async || identity.id(shared).await).await,
-        };
-        if self.insist("open", async || owner::read(&shared.env, COPY_FILE).await).await.as_ref()
-            == Some(&access.place)
-        {
-            return self.stay_out_as_copy().await;
-        }
-        let owner = self.insist("open", async || owner::claim(&place, id, false).await).await;
-        if owner.id != id {
-            return self
-                .stay_out(format!(
-                    "{} belongs to another server or cluster, with the id {}",
-                    access.place, owner.id
-                ))
-                .await;
-        }
-        let target = Target { place, owner, home: Home { number: owner.number, shard: self.role.shard } };
-        if parent.is_some_and(|parent| parent.home() != target.home) {
+        let (shared, promoted) = (self.shared, self.shared.feed.stamp() + 1);
+        let Some(Admission { target, predecessor, is_late }) = self.admit(parent, identity).await else {
             return;
-        }
-        let proven = Some((access.place.clone(), owner));
-        // The voters have ended the term of a cluster's former primary.
-        let may_be_copy = identity.proven != proven && (parent.is_none() || self.role.cluster.is_none());
-        if may_be_copy || parent.is_none() {
-            match self.look_around(&target, may_be_copy, parent.is_some()).await {
-                Rival::None => {}
-                // Its moments stay as they are.
-                Rival::Stopped => begun = shared.feed.stamp() + 1,
-                Rival::Writing => {
-                    identity.is_no_copy = false;
-                    self.insist("open", async || {
-                        owner::write(&shared.env, COPY_FILE, access.place.clone()).await
-                    })
-                    .await;
-                    return self.stay_out_as_copy().await;
-                }
-            }
-        }
+        };
+        shared.backup.report().is_watching = false;
+        let location = self.settings.borrow().access.location();
+        owner::change_own_terms(shared, |own| own.begin(self.term, location, predecessor)).await;
+        identity.has_followed = false;
         self.insist("open", async || target.place.check_encryption(target.home).await).await;
-        identity.proven = proven;
         let fork = parent.map(|parent| Fork { parent: parent.term, offset: parent.offset });
-        let stamp = if fork.is_some() { begun } else { shared.feed.stamp() + 1 };
+        // The moments of a former primary that has gone on for a while stay as they are.
+        let stamp = if fork.is_some() && !is_late { promoted } else { shared.feed.stamp() + 1 };
         shared.feed.raise_stamp(stamp);
-        self.write("log", &target, self.name(&target, stamp, Kind::Begin(fork)), Vec::new()).await;
-        if fork.is_none() {
+        tokio::select! {
+            biased;
+            () = self.send_from(&target, parent, self.name(&target, stamp, Kind::Begin(fork))) => {}
+            () = retention::run(self, &target, predecessor.filter(|_| fork.is_none()).map(|(term, _)| term)) => {}
+        }
+    }
+
+    async fn send_from(&self, target: &Target<E>, parent: Option<Saved>, begin: Name) {
+        let shared = self.shared;
+        let first = target.place.seal(begin.to_string(), Vec::new()).await;
+        self.put("log", target, begin, &first).await;
+        if parent.is_none() {
             *shared.backup.kept() = Some(Kept { sender: Some(self.term), ..shared.backup.keep_from_end() });
             self.has_stream.set(true);
         }
         tracing::info!(
             "The backup to {} {}",
-            access.place,
-            if fork.is_some() { "goes on" } else { "begins with a base" }
+            self.settings.borrow().access.place,
+            if parent.is_some() { "goes on" } else { "begins with a base" }
         );
         tokio::select! {
             biased;
-            _ = logs::send(self, &target, parent) => {}
-            () = bases::send(self, &target) => {}
-            () = self.watch_place(&target) => {}
-            never = self.watch_neighbour(&target) => match never {},
+            _ = logs::send(self, target, parent) => {}
+            never = bases::send(self, target) => match never {},
+            () = self.watch_place(target, begin, &first) => {}
+            never = self.watch_neighbour(target) => match never {},
+            never = logs::delete_heartbeats(self, target) => match never {},
         }
-    }
-
-    /// Reads what the shard has in the store.
-    async fn look_around(&self, target: &Target<E>, may_be_copy: bool, is_promoted: bool) -> Rival {
-        let (shared, prefix) = (self.shared, target.home.to_string());
-        let patience = shared.env.now().mono + if is_promoted { RIVAL_PATIENCE } else { Duration::ZERO };
-        // A cluster's former primary may still be sending what the store lacks, but none of that is later than its lease.
-        let lease_end = shared.feed.stamp() + 2 * SKEW_MS_MAX as u64;
-        let is_later = |name: &Name| matches!(name.kind, Kind::Log { .. }) && name.stamp > lease_end;
-        let mut rival = Rival::None;
-        loop {
-            let names = self.insist("open", async || target.place.names(&prefix).await).await;
-            let interval = self.settings.borrow().interval;
-            let is_written = async || owner::is_written(&target.place, &prefix, &names, interval).await;
-            if !may_be_copy || !self.insist("open", is_written).await {
-                shared.feed.raise_stamp(names.iter().map(|name| name.stamp + 1).max().unwrap_or(0));
-                if !is_promoted && names.iter().any(|name| name.kind == Kind::Ready) && may_be_copy {
-                    self.note_gap(
-                        "this node has started, or was promoted before it had heard how far the backup is",
-                    );
-                }
-                shared.backup.report().phase = if is_promoted { Phase::Sending } else { Phase::Starting };
-                return rival;
-            }
-            let is_serving = self.role.cluster.is_none() || names.iter().any(is_later);
-            if is_serving && shared.env.now().mono >= patience {
-                return Rival::Writing;
-            }
-            rival = Rival::Stopped;
-            self.show_foreign("Another primary still writes to the backup's place".into());
-        }
-    }
-
-    async fn stay_out_as_copy(&self) {
-        let place = self.settings.borrow().access.place.clone();
-        let text = format!(
-            "This node is a copy of one that writes to {place}. Give it another backup-to, or remove its file {COPY_FILE}"
-        );
-        self.stay_out(text).await;
-    }
-
-    async fn stay_out(&self, why: String) {
-        self.has_stream.set(false);
-        self.shared.backup.forget_stream();
-        self.show_foreign(why);
-        tokio::time::sleep(OWNER_LOOK).await;
-    }
-
-    fn show_foreign(&self, why: String) {
-        let mut report = self.shared.backup.report();
-        if report.last_error != why {
-            tracing::warn!("This node writes no backup. {why}");
-        }
-        (report.phase, report.last_error) = (Phase::Foreign, why);
     }
 
     pub async fn write(&self, job: &'static str, target: &Target<E>, name: Name, content: Vec<u8>) {
         let object = target.place.seal(name.to_string(), content).await;
-        self.insist(job, async || target.place.put(&object).await).await;
-        self.unchecked.borrow_mut().push(name);
+        self.put(job, target, name, &object).await;
+    }
+
+    async fn put(&self, job: &'static str, target: &Target<E>, name: Name, object: &Sealed) {
+        self.insist(job, async || target.place.put(object).await).await;
+        if !name.is_heartbeat() {
+            self.unchecked.borrow_mut().push(name);
+        }
         let (mut report, ahead_ms) =
             (self.shared.backup.report(), target.place.clock_ahead_ms().unwrap_or(0));
         if ahead_ms.abs() > SKEW_MS_MAX && report.clock_ahead_ms.abs() <= SKEW_MS_MAX {
@@ -325,7 +262,7 @@ impl<E: Env> Sender<'_, E> {
             match result {
                 Ok(done) => {
                     if self.shared.backup.report().troubles.remove(job).is_some() {
-                        self.has_stalled.notify_one();
+                        self.is_look_due.notify_one();
                         tracing::info!("The backup works again");
                     }
                     return done;
@@ -338,15 +275,22 @@ impl<E: Env> Sender<'_, E> {
     }
 
     async fn show_slowness(&self, job: &'static str) -> Infallible {
-        // The other jobs wait for more than one call.
-        if job == "log" {
-            tokio::time::sleep(SLOW).await;
-            self.show_trouble(
-                job,
-                &Error::Store(format!("The store has not answered for {} s", SLOW.as_secs())),
-            );
+        let (begun, mut is_shown) = (self.shared.env.now().mono, false);
+        loop {
+            tokio::time::sleep(TROUBLE_LOOK).await;
+            let trouble = self.place.borrow().as_ref().and_then(Place::trouble);
+            // The other jobs wait for more than one call.
+            let is_slow = job == "log" && self.shared.env.now().mono.since(begun) >= SLOW;
+            let slowness = || Error::Store(format!("The store has not answered for {} s", SLOW.as_secs()));
+            match trouble.or(is_slow.then(slowness)) {
+                Some(error) => {
+                    self.show_trouble(job, &error);
+                    is_shown = true;
+                }
+                None if std::mem::take(&mut is_shown) => _ = self.shared.backup.report().troubles.remove(job),
+                None => {}
+            }
         }
-        std::future::pending().await
     }
 
     pub fn show_trouble(&self, job: &'static str, error: &Error) {

@@ -1,5 +1,7 @@
 //! A term watches its place: that it is still the owner's, that it keeps what it is given, and that the other shards write there too.
 
+use super::owner;
+use super::place::Sealed;
 use super::term::{OWNER_LOOK, Sender, Target};
 use crate::env::Env;
 use backup::Error;
@@ -10,31 +12,70 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+const READING_RETRY: Duration = Duration::from_secs(5);
+
 impl<E: Env> Sender<'_, E> {
-    /// Ends when the log cannot go on there.
-    pub async fn watch_place(&self, target: &Target<E>) {
-        let mut lost = None;
+    /// Ends when the log cannot go on there. `first` has the bytes of the object `begin`.
+    pub async fn watch_place(&self, target: &Target<E>, begin: Name, first: &Sealed) {
+        let (mut lost, mut renewed) = (None, None);
         loop {
             match lost {
-                None => _ = tokio::time::timeout(OWNER_LOOK, self.has_stalled.notified()).await,
-                Some(_) => _ = tokio::time::timeout(OWNER_LOOK, self.until_serving()).await,
+                None => _ = tokio::time::timeout(OWNER_LOOK, self.is_look_due.notified()).await,
+                Some(_) => _ = tokio::time::timeout(OWNER_LOOK, self.until(|| self.may_be_serving())).await,
             }
             if !self.is_owner(target).await {
                 return self.note_gap("the place has another owner, or was emptied");
             }
+            if self.role.cluster.is_none() && self.has_successor(target, begin).await {
+                return self.note_gap("another process with this node's id has begun to write to the place");
+            }
             lost = self.lost_object(target).await;
-            // The successor of a primary that is cut off may delete its objects.
-            if let Some(lost) = &lost
-                && self.may_be_serving()
-            {
-                return self.note_gap(&format!("the place has lost {lost}"));
+            match &lost {
+                // The successor of a primary that is cut off may delete its objects.
+                Some(lost) if self.may_be_serving() => {
+                    return self.note_gap(&format!("the place has lost {lost}"));
+                }
+                Some(_) => {}
+                None => {
+                    let newest = (self.newest_base.get(), self.settings.borrow().owner_name.clone());
+                    if renewed.as_ref() != Some(&newest) && self.renew(target, first, &newest.1).await {
+                        renewed = Some(newest);
+                    }
+                    self.check_reading(target).await;
+                }
             }
         }
     }
 
-    async fn until_serving(&self) {
-        while !self.may_be_serving() {
-            tokio::time::sleep(super::LOOK).await;
+    async fn has_successor(&self, target: &Target<E>, begin: Name) -> bool {
+        let prefix = format!("{}term/", target.home);
+        let terms = self.insist("owner", async || target.place.names(&prefix).await).await;
+        terms.iter().any(|name| (name.stamp, name.term) > (begin.stamp, begin.term))
+    }
+
+    /// Writes the objects of the owner and the term again with each base, so that no lifecycle rule takes them for old.
+    async fn renew(&self, target: &Target<E>, first: &Sealed, owner_name: &str) -> bool {
+        owner::put_owner(&target.place, target.owner, owner_name).await.is_ok()
+            && target.place.put(first).await.is_ok()
+    }
+
+    /// A node that can write but not read could not restore.
+    async fn check_reading(&self, target: &Target<E>) {
+        let base_end = self
+            .unchecked
+            .borrow()
+            .iter()
+            .copied()
+            .filter(|name| matches!(name.kind, Kind::BaseEnd { .. }))
+            .max();
+        let Some(base_end) = base_end else { return };
+        match target.place.read(base_end).await {
+            Ok(_) => _ = self.shared.backup.report().troubles.remove("reading"),
+            Err(error) => {
+                self.show_trouble("reading", &error);
+                tokio::time::sleep(READING_RETRY).await;
+                self.is_look_due.notify_one();
+            }
         }
     }
 

@@ -682,7 +682,7 @@ fn backup<E: Env>(i: &mut Info<'_, E>) {
         return;
     }
     i.line("backup_ok", u8::from(report.state() == "ok"));
-    i.line("backup_lag_ms", report.lag_ms(i.now.wall));
+    i.line("backup_lag_ms", report.lag_ms(i.shared.backup.clock.read(i.now)));
     i.line("backup_gaps", report.gaps);
     i.line("backup_bases", report.bases);
     i.line("backup_sent_bytes", report.sent_bytes);

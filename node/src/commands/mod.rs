@@ -1,6 +1,7 @@
 //! The commands that the node runs itself: connections, channels, the server, replication, the cluster.
 
 pub mod acl;
+mod backup;
 mod changes;
 pub mod client;
 pub mod cluster;
@@ -61,6 +62,7 @@ pub fn declared() -> impl Iterator<Item = &'static Command> {
         observe::COMMANDS,
         mirror::COMMANDS,
         region::COMMANDS,
+        backup::COMMANDS,
         changes::COMMANDS,
         lolwut::COMMANDS,
         module::COMMANDS,
@@ -108,6 +110,7 @@ fn functions<E: Env>() -> impl Iterator<Item = (&'static str, HostFn<E>)> {
         observe::functions::<E>(),
         mirror::functions::<E>(),
         region::functions::<E>(),
+        backup::functions::<E>(),
         changes::functions::<E>(),
         lolwut::functions::<E>(),
         module::functions::<E>(),

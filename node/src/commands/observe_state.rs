@@ -61,7 +61,10 @@ fn files<E: Env>(shared: &Shared<E>, f: &mut Fields) {
 fn backup<E: Env>(shared: &Shared<E>, f: &mut Fields) {
     let report = shared.backup.report().clone();
     f.text("backup", report.state());
-    f.int_or_null("backup_age_ms", report.restorable.map(|_| report.lag_ms(shared.env.now().wall) as i64));
+    f.int_or_null(
+        "backup_age_ms",
+        report.restorable.map(|_| report.lag_ms(shared.backup.clock.read(shared.env.now())) as i64),
+    );
     f.text("backup_error", &report.last_error);
 }
 

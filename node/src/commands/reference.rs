@@ -6,7 +6,8 @@ use engine::spec::{Group, acl};
 use std::fmt::Write as _;
 
 /// What Shoal's own commands answer. The manual of Redis has the others.
-const REPLIES: [(&str, &str); 13] = [
+const REPLIES: [(&str, &str); 14] = [
+    ("backup|takeover", "`Takeover started`. `backup_state` in INFO shows the result."),
     ("cluster|drain", "OK, when the voters have decided it."),
     (
         "cluster|explain",

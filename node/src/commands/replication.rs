@@ -194,6 +194,10 @@ fn replconf<E: Env>(cx: &mut HostCx<E>) -> Outcome {
                 let token = ReplId::from_hex(value).ok_or(Error::Syntax)?;
                 shared.replication.greet(id, |g| g.token = Some(token));
             }
+            crate::backup::state::TERM_OPTION => {
+                let term = u64::from_str_radix(&cx.text(i + 1), 16).map_err(|_| Error::Syntax)?;
+                shared.backup.add_follower(::backup::name::Term(term));
+            }
             "version" => {
                 let version = PeerVersion::parse(&cx.text(i + 1))
                     .ok_or_else(|| Error::err(&format!("Unrecognized version format: {}", cx.text(i + 1))))?;

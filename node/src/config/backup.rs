@@ -14,6 +14,7 @@ pub struct Settings {
     pub base_every_s: u64,
     pub keep_s: u64,
     pub buffer_bytes: u64,
+    pub owner_name: String,
 }
 
 impl Settings {
@@ -25,6 +26,7 @@ impl Settings {
             base_every_s: number("backup-base-every"),
             keep_s: number("backup-keep"),
             buffer_bytes: number("backup-buffer"),
+            owner_name: config.get("backup-owner").into(),
         }
     }
 }

@@ -58,6 +58,8 @@ const fn idle(
 }
 
 const U32: i64 = u32::MAX as i64;
+/// The highest `proto-max-bulk-len`.
+pub(crate) const BULK_BYTES_MAX: u64 = u32::MAX as u64 - (1 << 20);
 const I32: i64 = i32::MAX as i64;
 
 const SHUTDOWN: &[&str] = &["default", "save", "nosave", "now", "force", "safe", "failover"];
@@ -693,13 +695,7 @@ pub static DIRECTIVES: &[Directive] = &[
         Any,
         "A replica that fails a write logs it and makes a full sync.",
     ),
-    d(
-        "proto-max-bulk-len",
-        Memory(1 << 20, u32::MAX as u64 - (1 << 20)),
-        "536870912",
-        Any,
-        "Longest argument, in bytes.",
-    ),
+    d("proto-max-bulk-len", Memory(1 << 20, BULK_BYTES_MAX), "536870912", Any, "Longest argument, in bytes."),
     idle("prefetch-batch-max-size", Int(0, 128), "16", Any, PREFETCH),
     d("protected-mode", Bool, "yes", Any, "Refuse clients on other machines while there is no password."),
     d(
@@ -1383,6 +1379,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "",
         Any,
         "File with lines of 64 hex digits. The first encrypts the backup, and all decrypt it.",
+    )),
+    protected(d(
+        "backup-owner",
+        Text,
+        "",
+        Any,
+        "Name of this deployment. One that restores the backup of an owner with the same name takes its place.",
     )),
     protected(cluster_wide(d(
         "backup-to",

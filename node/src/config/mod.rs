@@ -22,6 +22,7 @@ pub mod title;
 pub mod traps;
 mod value;
 
+pub(crate) use directives::BULK_BYTES_MAX;
 pub use directives::DIRECTIVES;
 pub(crate) use file::load_args_checked;
 pub(crate) use file::quoted;

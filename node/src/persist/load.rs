@@ -585,10 +585,15 @@ fn load_rdb_at_start<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Loaded>, 
 
 /// Whether [`load`] would find anything.
 pub(crate) fn has_data_files<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
+    Ok(has_log(shared)?
+        || shared.env.disk().exists(&shared.settings().dbfilename).map_err(|e| e.to_string())?)
+}
+
+/// Whether [`load`] would find an append-only file.
+pub(crate) fn has_log<E: Env>(shared: &Shared<E>) -> Result<bool, String> {
     let (disk, settings) = (shared.env.disk(), shared.settings());
-    let has_log = settings.appendonly
-        && matches!(LogFiles::find(&*disk, &settings).map_err(|e| e.to_string())?, Found::Set(_));
-    Ok(has_log || disk.exists(&settings.dbfilename).map_err(|e| e.to_string())?)
+    Ok(settings.appendonly
+        && matches!(LogFiles::find(&*disk, &settings).map_err(|e| e.to_string())?, Found::Set(_)))
 }
 
 /// Drops what was loaded of a log for which `cold-dir` lacks values. The node is then as after a full sync that was cut off.

@@ -25,6 +25,8 @@ const ROUNDS_MAX: usize = 100;
 const LOOK: Duration = Duration::from_millis(2);
 /// A slow store must not hold up a planned failover for longer.
 const BACKUP_BEFORE_HAND_OVER: Duration = Duration::from_secs(1);
+/// After a crash the backup watches the log for three intervals. Up to so much of that does not count for `shutdown-timeout`.
+const BACKUP_WATCH_MAX: Duration = Duration::from_secs(16);
 
 /// What scripts mean for the end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -427,12 +429,15 @@ impl<E: Env> Persist<E> {
         if !is_sending() {
             return true;
         }
-        let deadline = shared.env.now().mono + patience;
-        let stamp = shared.feed.stamp();
+        let begun = shared.env.now().mono;
+        let (mut deadline, stamp) = (begun + patience, shared.feed.stamp());
         shared.feed.raise_stamp(stamp + 1);
         shared.backup.last_stamp.store(stamp, Ordering::Relaxed);
         shared.backup.changed.notify_one();
         while is_sending() && shared.backup.report().restorable < Some(stamp) {
+            if shared.backup.report().is_watching && !patience.is_zero() {
+                deadline = shared.env.now().mono.min(begun + BACKUP_WATCH_MAX) + patience;
+            }
             if shared.env.now().mono >= deadline {
                 return false;
             }

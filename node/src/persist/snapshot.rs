@@ -440,6 +440,9 @@ impl File {
         {
             aux.push((load::TERM_AUX, term.into_bytes()));
         }
+        if let Some(position) = shared.backup.position(start.offset) {
+            aux.push((crate::backup::state::POSITION_AUX, position.into_bytes()));
+        }
         aux.push((b"aof-base", text(request.is_log_base as u64)));
         if request.is_log_base
             && let Some(identity) = thin_base::identity(shared)

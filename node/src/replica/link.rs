@@ -237,6 +237,10 @@ async fn introduce<E: Env>(
     if level.is_some() && !shared.settings().is_cluster {
         wire.command(&[b"REPLCONF", super::state::DATABASES_OPTION.as_bytes(), b"?"]).await?;
         databases = wire.line().await?.strip_prefix(':').and_then(|number| number.parse().ok());
+        if let Some(term) = shared.backup.last_term() {
+            let (option, term) = (crate::backup::state::TERM_OPTION, format!("{:016x}", term.0));
+            replconf(wire, &[b"REPLCONF", option.as_bytes(), term.as_bytes()]).await?;
+        }
     }
     shared.replication.state().link.databases = databases;
     if let Some(node) = target.node {

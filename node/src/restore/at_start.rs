@@ -1,8 +1,10 @@
-//! `restore-from` at a single server that has no data files. The result becomes its snapshot, which it then loads as any other.
+//! `restore-from` at a single server that has no data files, or older ones than its own backup. The result becomes its snapshot, which it then loads as any other.
 
+use super::newer;
 use super::scratch::Scratch;
 use super::{
-    Fetched, PENDING_FILE, Place, Wish, aside, fetch, leaves_it_to_regions, shown_progress, wait_after,
+    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, fetch, leaves_it_to_regions, show_waiting,
+    shown_progress, wait_after,
 };
 use crate::backup::bases::Temporary;
 use crate::backup::owner::{self, Identity, unusable};
@@ -14,9 +16,12 @@ use backup::plan::Backup;
 use backup::{Error, Result, Stamp, moment};
 use regions::Registry;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A server that saves nothing notes here the `restore-at` that it has gone back to, and where its backup ended then.
 const RESTORED_FILE: &str = "restored-at";
+/// Between two attempts to read one object.
+const READ_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -32,6 +37,10 @@ pub(crate) async fn run<E: Env>(
     shared: &Arc<Shared<E>>,
     inbox: &mut PersistInbox<E::Socket>,
 ) -> std::result::Result<Start, String> {
+    if !shared.config().get("backup-to").is_empty() {
+        // A replica names its last term when it connects. The backup reports a file that cannot be read.
+        _ = owner::own_terms(shared).await;
+    }
     if Wish::of(shared).is_none() || !shared.config().get("replicaof").is_empty() {
         return Ok(Start::Ordinary);
     }
@@ -61,26 +70,40 @@ async fn restore<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
         .blocking(move || crate::persist::load::has_data_files(&own))
         .await
         .map_err(Error::Local)?;
-    if has_files && owner::read(&shared.env, PENDING_FILE).await?.is_none() {
-        tracing::info!("restore-from is skipped: this server has data files");
-        return Ok(Start::Ordinary);
-    }
+    let has_files = has_files && owner::read(&shared.env, PENDING_FILE).await?.is_none();
     let region = crate::regions::file::read(shared).await.map_err(Error::Local)?;
-    if leaves_it_to_regions(region.and_then(|text| Registry::from_text(&text))) {
+    // A restore would drop what a region's files say of the other regions.
+    let is_skipped = has_files && region.is_some();
+    if is_skipped || leaves_it_to_regions(region.and_then(|text| Registry::from_text(&text))) {
         return Ok(Start::Ordinary);
     }
     let mut failures = 0;
     loop {
-        match aside(shared, async |shared| attempt(&shared).await).await {
+        match aside(shared, async move |shared| attempt(&shared, has_files).await).await {
             Err(error @ Error::Store(_)) => wait_after(shared, &error, &mut failures).await,
             result => return result,
         }
     }
 }
 
-async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
+async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Start> {
     let (mut wish, env) = (Wish::of(shared).expect("it is set"), &shared.env);
-    let place = wish.open(env).await?;
+    if has_files {
+        let is_outdated = match newer::doubtful_snapshot(shared, &wish).await? {
+            Some(snapshot) => newer::is_backup_newer(shared, &wish, snapshot, None).await?,
+            None => false,
+        };
+        if !is_outdated {
+            tracing::info!("restore-from is skipped: this server has data files");
+            return Ok(Start::Ordinary);
+        }
+        (wish.moment, wish.request.expiry) = (Moment::End, Expiry::Keep);
+    }
+    let node = shared.clone();
+    let place = wish.open(env).await?.waiting(move |error| {
+        show_waiting(&node, error);
+        READ_PAUSE
+    });
     let backup = place.survey().await?;
     let is_repeated = wish.is_own_place() && shared.settings().saves_nothing();
     if is_repeated && has_gone_on(shared, &place, &backup, wish.moment).await? {
@@ -89,12 +112,16 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
         );
         wish.moment = Moment::End;
     }
-    let plan = wish.plan(&backup)?;
+    let plan = wish.plan(shared, &backup).await?;
     let inherit = async {
-        match wish.is_own_place() {
-            true => wish.inherit(&place, &backup, Identity::default().id(shared).await?).await,
-            false => Ok(()),
+        let mut failures = 0;
+        while wish.is_own_place() {
+            match wish.inherit(&place, &backup, Identity::default().id(shared).await?).await {
+                Err(error @ Error::Store(_)) => wait_after(shared, &error, &mut failures).await,
+                result => return result,
+            }
         }
+        Ok(())
     };
     let Some(plan) = plan else {
         tracing::info!("restore-from: {} has no backup, so this is a first start", wish.access.place);
@@ -109,6 +136,9 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
         owner::write(env, RESTORED_FILE, format!("{at} {}", newest_moment(&backup))).await?;
     }
     owner::write(env, PENDING_FILE, String::new()).await?;
+    if has_files {
+        newer::keep_snapshot(shared).await?;
+    }
     let (disk, name) = (env.disk(), shared.settings().dbfilename.clone());
     let path = file.path.clone();
     env.blocking(move || disk.rename(&path, &name).and_then(|()| disk.sync_dir("")))

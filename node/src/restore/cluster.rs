@@ -1,12 +1,13 @@
 //! `restore-from` in a cluster that has just formed. The primary of slot 0 has the voters decide the moment. Each primary then restores
 //! the old shards that overlap its slots, and sends their keys to itself, as a slot migration would. So its files and replicas get them.
 //!
-//! Later, a shard whose primary has started without data files, and has no replica to take them from, restores its slots alone, unless
-//! other regions refill them.
+//! Later, a shard whose primary has started without data files or with an outdated RDB file, and has no replica to take newer data from,
+//! restores its slots alone, unless other regions refill them.
 //!
-//! Invariant: a node restores only if it began without files, and its slots answer LOADING until the voters know that it is done. A
+//! Invariant: a node restores only if it began without the newest data, and its slots answer LOADING until the voters know that it is done. A
 //! successor begins again, which is harmless since nobody has written.
 
+use super::newer::{self, Snapshot};
 use super::scratch::CHUNK_BYTES;
 use super::{
     Fetched, PENDING_FILE, Request, TEMPORARY_PREFIX, Wish, aside, fetch, leaves_it_to_regions,
@@ -52,12 +53,15 @@ fn done_setting(shard: ShardId) -> String {
     format!("restored:{shard}")
 }
 
+/// The RDB file with which a member has started, until it knows whether the backup is newer.
+#[derive(Default)]
+pub(crate) struct Doubt(Option<Snapshot>);
+
 /// Before the node serves or writes its cluster file.
-pub(crate) async fn prepare<E: Env>(shared: &Arc<Shared<E>>) -> std::result::Result<(), String> {
+pub(crate) async fn prepare<E: Env>(shared: &Arc<Shared<E>>) -> std::result::Result<Doubt, String> {
     let prepare = async {
-        if Wish::of(shared).is_none() {
-            return Ok(());
-        }
+        let Some(wish) = Wish::of(shared) else { return Ok(Doubt(None)) };
+        let is_member = crate::cluster::has_cluster_file(shared).await.map_err(Error::Local)?;
         let own = shared.clone();
         let has_data = shared
             .env
@@ -65,12 +69,13 @@ pub(crate) async fn prepare<E: Env>(shared: &Arc<Shared<E>>) -> std::result::Res
             .await
             .map_err(Error::Local)?;
         if !has_data && owner::read(&shared.env, PENDING_FILE).await?.is_none() {
-            let is_member = crate::cluster::has_cluster_file(shared).await.map_err(Error::Local)?;
             owner::write(&shared.env, PENDING_FILE, if is_member { AGAIN.into() } else { String::new() })
                 .await?;
         }
         let is_pending = owner::read(&shared.env, PENDING_FILE).await?.is_some();
-        shared.backup.is_restoring.store(is_pending, Ordering::SeqCst);
+        let doubt =
+            if is_member && !is_pending { newer::doubtful_snapshot(shared, &wish).await? } else { None };
+        shared.backup.is_restoring.store(is_pending || doubt.is_some(), Ordering::SeqCst);
         // A crash may have left them, and this node may not be the one that begins again.
         let disk = shared.env.disk();
         let remove = move || {
@@ -79,23 +84,58 @@ pub(crate) async fn prepare<E: Env>(shared: &Arc<Shared<E>>) -> std::result::Res
                 .filter(|name| name.starts_with(TEMPORARY_PREFIX))
                 .try_for_each(|name| disk.remove(name))
         };
-        shared.env.blocking(remove).await.map_err(|error| unusable(TEMPORARY_PREFIX, &error))
+        shared.env.blocking(remove).await.map_err(|error| unusable(TEMPORARY_PREFIX, &error))?;
+        Ok(Doubt(doubt))
     };
     prepare.await.map_err(|error: Error| error.to_string())
 }
 
-pub(crate) async fn run<E: Env>(shared: Arc<Shared<E>>) {
+pub(crate) async fn run<E: Env>(shared: Arc<Shared<E>>, doubt: Doubt) {
     if Wish::of(&shared).is_none() {
         return;
     }
     let pending = owner::read(&shared.env, PENDING_FILE).await;
     let (mut has_lost_data, mut failures) = (matches!(pending, Ok(Some(text)) if text == AGAIN), 0);
+    if let Doubt(Some(snapshot)) = doubt {
+        has_lost_data = loop {
+            match is_outdated(&shared, snapshot).await {
+                Ok(Some(is_outdated)) => break is_outdated,
+                Ok(None) => tokio::time::sleep(shared.env.until_next(LOOK)).await,
+                Err(error) => wait_after(&shared, &error, &mut failures).await,
+            }
+        };
+        shared.backup.is_restoring.store(has_lost_data, Ordering::SeqCst);
+    }
     loop {
         tokio::time::sleep(shared.env.until_next(LOOK)).await;
         if let Err(error) = step(&shared, &mut has_lost_data).await {
             wait_after(&shared, &error, &mut failures).await;
         }
     }
+}
+
+/// Whether the backup is newer than the RDB file with which this member has started. `None`: the node does not know its role yet.
+async fn is_outdated<E: Env>(shared: &Arc<Shared<E>>, snapshot: Snapshot) -> Result<Option<bool>> {
+    let (Some(topology), Some(view)) = (shared.topology.load_full(), shared.view.load_full()) else {
+        return Ok(None);
+    };
+    let (status, shard) =
+        (shared.status(shared.env.now().mono), topology.shard_of(view.myself).map(|shard| shard.id));
+    let shard = shard.filter(|shard| topology.has_slots(*shard));
+    // A replica gets its primary's data. A restore would drop what a region's files say of the other regions.
+    let is_region = Registry::read(|name| topology.setting(name)).is_some();
+    let has_followed = status.is_replica && status.is_link_up || shared.backup.report().restorable.is_some();
+    let Some(shard) = shard.filter(|_| !is_region && !has_followed) else {
+        return Ok(Some(false));
+    };
+    if !status.has_lease {
+        return Ok(None);
+    }
+    let member = Some((proto::NodeId(topology.cluster.0), shard));
+    let compare = async move |shared: Arc<Shared<E>>| {
+        newer::is_backup_newer(&shared, &Wish::of(&shared).expect("it is set"), snapshot, member).await
+    };
+    aside(shared, compare).await.map(Some)
 }
 
 /// Closes this node's slots, or opens them.
@@ -159,7 +199,7 @@ async fn step<E: Env>(shared: &Arc<Shared<E>>, has_lost_data: &mut bool) -> Resu
     let is_done = |shard: ShardId| topology.setting(&done_setting(shard)).is_some();
     // With keys or former members before any restore, the cluster was in use when it got the directive.
     let is_back = *has_lost_data && status.is_replica && status.is_link_up;
-    let is_in_use = decided.is_none() && (is_back || !shared.engine.keyspace.is_empty());
+    let is_in_use = decided.is_none() && (is_back || !*has_lost_data && !shared.engine.keyspace.is_empty());
     if !*has_lost_data && shard.is_some_and(is_done) || is_in_use {
         *has_lost_data = false;
         set_pending(shared, false).await?;
@@ -193,7 +233,7 @@ async fn choose<E: Env>(shared: &Arc<Shared<E>>, topology: &Topology) -> Result<
         let wish = Wish::of(&shared).expect("it is set");
         let place = wish.open(&shared.env).await?;
         let backup = place.survey().await?;
-        let plan = wish.plan(&backup)?;
+        let plan = wish.plan(&shared, &backup).await?;
         wish.inherit(&place, &backup, id).await?;
         Ok(match plan {
             Some(_) if wish.moment == Moment::End => "end".into(),
@@ -217,7 +257,7 @@ async fn restore<E: Env>(
     let wish = Wish::of(shared).expect("it is set");
     let place = wish.open(&shared.env).await?;
     let mut backup = place.survey().await?;
-    let own = place.owners().await?.into_iter().find(|owner| owner.id.0 == topology.cluster.0);
+    let own = place.owners().await?.into_iter().rfind(|owner| owner.id.0 == topology.cluster.0);
     let plan = match at {
         Some(at) => {
             // Shards that are done have begun their own backup.
@@ -227,11 +267,14 @@ async fn restore<E: Env>(
         None if own.is_some() => {
             backup.shards.retain(|home, _| own.is_some_and(|own| home.number <= own.number));
             match backup.plan(Moment::End, false) {
+                Err(Error::Empty) if wish.is_own_place() => {
+                    return wish.check_first_start(shared, &backup).await;
+                }
                 Err(Error::Empty) => return Ok(()),
                 plan => plan?,
             }
         }
-        None => match wish.plan(&backup)? {
+        None => match wish.plan(shared, &backup).await? {
             Some(plan) => plan,
             None => return Ok(()),
         },
@@ -245,8 +288,12 @@ async fn restore<E: Env>(
     if at.is_none() && shared.config().get("cluster-share-users-and-functions") == "yes" {
         parts.iter_mut().for_each(|part| part.libraries.clear());
     }
+    let is_replacing = at.is_none() && !shared.engine.keyspace.is_empty();
+    if is_replacing {
+        newer::keep_snapshot(shared).await?;
+    }
     let evicted_before = shared.total_counts().evicted.get();
-    let sent = send(shared, parts, at.is_some() && topology.owners[0].shard == shard).await;
+    let sent = send(shared, parts, at.is_some() && topology.owners[0].shard == shard, is_replacing).await;
     sent.map_err(|error| match error.to_string() {
         text if text.contains("SELECT") || text.contains("DB index") => Error::Local(
             "The backup has keys in a database that this cluster lacks. Raise cluster-databases".into(),
@@ -262,7 +309,13 @@ async fn restore<E: Env>(
     Ok(())
 }
 
-async fn send<E: Env>(shared: &Shared<E>, parts: Vec<Fetched>, makes_indexes: bool) -> io::Result<()> {
+/// `is_replacing`: the node has older keys.
+async fn send<E: Env>(
+    shared: &Shared<E>,
+    parts: Vec<Fetched>,
+    makes_indexes: bool,
+    is_replacing: bool,
+) -> io::Result<()> {
     let view = shared.view.load_full().expect("the node has a shard");
     let target = Target::of_member(&shared.settings(), &view, view.me()).with_proof(shared, view.myself);
     let connection =
@@ -285,6 +338,10 @@ async fn send<E: Env>(shared: &Shared<E>, parts: Vec<Fetched>, makes_indexes: bo
     }
     link.add(&[b"CLUSTER", b"SYNCSLOTS", b"RESTORE"]);
     link.send(true).await?;
+    if is_replacing {
+        link.add(&[b"FLUSHALL"]);
+        link.send(true).await?;
+    }
     for Fetched { file, keys, bytes, .. } in parts {
         let mut copy = SlotCopy::new(Format { version: RDB_VERSION, ..Format::default() }, &mut link);
         for start in (0..bytes).step_by(CHUNK_BYTES) {

@@ -1,8 +1,9 @@
-//! Turns a plan into RDB files, one for each part. Slots are chosen after the replay, since RENAME and FLUSHALL reach across them.
+//! Turns a plan into RDB files, one for each part. Slots are chosen again after the replay, since RENAME may reach across them.
 
 use super::Place;
 use super::expiry::{self, Expiry};
 use super::scratch::{Flash, Progress, Scratch};
+use super::slot_filter::SlotFilter;
 use crate::backup::bases::{RDB_VERSION, Temporary};
 use crate::env::Env;
 use crate::persist::slot_copy::{Restorer, SlotCopy};
@@ -14,6 +15,9 @@ use backup::{Error, Result, Stamp};
 use proto::resp::encode_command;
 use proto::{Slot, SlotRange};
 use storage::rdb::Format;
+
+/// That are tried for one shard. Choice: a week of daily ones. With a wrong key each would fail.
+const BASES_MAX: usize = 8;
 
 #[derive(Clone)]
 pub struct Request {
@@ -56,19 +60,32 @@ pub async fn fetch<E: Env>(
     for replay in
         parts.iter().flat_map(|(part, _)| part.strays.iter().map(|(replay, _)| replay).chain([&part.replay]))
     {
-        progress.expect(place, Some(replay.base), &replay.logs).await?;
+        match progress.expect(place, Some(replay.base), &replay.logs).await {
+            Ok(()) | Err(Error::Damaged(_)) => {}
+            Err(error) => return Err(error),
+        }
     }
-    let replayed = async |replay: &Replay| {
-        let mut scratch = Scratch::of_base(place, replay.base, request.flash.as_ref(), progress).await?;
-        scratch.replay(place, backup, replay, u64::MAX, progress).await.map(|()| scratch)
+    let replayed = async |replay: &Replay, mut only: Option<&[SlotRange]>| loop {
+        let (mut scratch, replay) =
+            load_base(place, backup, replay, request.flash.as_ref(), only, progress).await?;
+        scratch.replay(place, backup, &replay, u64::MAX, progress).await?;
+        if !scratch.is_void() {
+            return Ok::<_, Error>(scratch);
+        }
+        tracing::info!(
+            "The backup has writes across slots, so the restore needs memory for all slots of {}",
+            replay.base.home
+        );
+        progress.expect(place, Some(replay.base), &replay.logs).await?;
+        only = None;
     };
     let mut fetched = Vec::new();
     for (number, (part, slots)) in (1..).zip(parts) {
         let mut strays = Strays::default();
         for (replay, slots) in &part.strays {
-            strays.gather(&replayed(replay).await?, slots).await?;
+            strays.gather(&replayed(replay, Some(slots)).await?, slots).await?;
         }
-        let mut scratch = replayed(&part.replay).await?;
+        let mut scratch = replayed(&part.replay, (slots != part.slots).then_some(&slots)).await?;
         strays.add_to(&mut scratch)?;
         scratch.keep_slots(membership(&slots));
         let (moment, engine) = (part.replay.until, &scratch.shared.engine);
@@ -91,6 +108,33 @@ pub async fn fetch<E: Env>(
         });
     }
     Ok(fetched)
+}
+
+/// Loads the base of a replay. If that is damaged, an older one serves, with the longer replay that is returned.
+async fn load_base<E: Env>(
+    place: &Place<E>,
+    backup: &Backup,
+    replay: &Replay,
+    flash: Option<&Flash>,
+    only: Option<&[SlotRange]>,
+    progress: &Progress,
+) -> Result<(Scratch<E>, Replay)> {
+    let (mut replay, mut damaged, mut first_error) = (replay.clone(), Vec::new(), None);
+    loop {
+        let error =
+            match Scratch::of_base(place, replay.base, flash, only.map(SlotFilter::new), progress).await {
+                Err(error @ Error::Damaged(_)) => error,
+                result => return result.map(|scratch| (scratch, replay)),
+            };
+        damaged.push(replay.base);
+        let older = backup.shards[&replay.base.home].replay_without(replay.until, &damaged);
+        let Some(older) = older.filter(|_| damaged.len() < BASES_MAX) else {
+            return Err(first_error.unwrap_or(error));
+        };
+        tracing::warn!("{error}. The restore begins at an older base");
+        first_error.get_or_insert(error);
+        replay = older;
+    }
 }
 
 fn membership(ranges: &[SlotRange]) -> impl Fn(Slot) -> bool + use<> {

@@ -8,7 +8,7 @@ use backup::log::{Entry, LogReader};
 use backup::name::Home;
 use backup::object::read_log;
 use backup::plan::Backup;
-use backup::{Error, Result, Stamp};
+use backup::{Result, Stamp};
 use engine::spec::key::RO;
 use futures_util::TryStreamExt;
 use proto::Slot;
@@ -37,11 +37,11 @@ pub(super) async fn of_key<E: Env>(
     progress: &Progress,
 ) -> Result<(Vec<Write>, bool)> {
     if backup.windows().is_empty() {
-        return Err(Error::Empty);
+        return Err(backup.check_all().err().unwrap_or_else(|| backup.why_no_window()));
     }
     let (slot, table) = (Slot::of_key(key), crate::commands::table());
     let (mut writes, mut is_cut) = (BTreeSet::new(), false);
-    let ever_serves = |home: &Home| backup.tables.keys().any(|name| backup.serves(*home, slot, name.stamp));
+    let ever_serves = |home: &Home| backup.table_changes().any(|name| backup.serves(*home, slot, name.stamp));
     let shards = backup.shards.iter().filter(|(home, _)| ever_serves(home));
     let stretches = Vec::from_iter(shards.flat_map(|(_, shard)| shard.stretches()));
     for (replay, _) in &stretches {

@@ -8,7 +8,9 @@ pub(crate) mod cluster;
 mod expiry;
 mod fetch;
 mod history;
+mod newer;
 mod scratch;
+mod slot_filter;
 pub mod tool;
 mod verify;
 
@@ -25,6 +27,7 @@ use crate::env::Env;
 use crate::shared::Shared;
 use backup::moment::Moment;
 use backup::name::{self, Name, OwnerId};
+use backup::plan::{Backup, Plan};
 use backup::{Error, Result};
 use std::sync::Arc;
 
@@ -56,17 +59,39 @@ impl Wish {
 
     fn is_own_place(&self) -> bool {
         use backup::store::Address;
-        Address::parse(&self.access.place) == Address::parse(&self.backup.access.place)
+        match (Address::parse(&self.access.place), Address::parse(&self.backup.access.place)) {
+            (Ok(from), Ok(to)) => from.is_same_place(&to),
+            _ => false,
+        }
     }
 
     async fn open<E: Env>(&self, env: &E) -> Result<Place<E>> {
         Place::open(env, &self.access, self.is_own_place()).await
     }
 
-    /// `None`: the place has no backup, so this is a first start.
-    fn plan(&self, backup: &backup::plan::Backup) -> Result<Option<backup::plan::Plan>> {
+    /// The place has no moment. That is a first start only for a node that is to write there, and has not lost what it wrote.
+    async fn check_first_start<E: Env>(&self, shared: &Shared<E>, backup: &Backup) -> Result<()> {
+        let place = &self.access.place;
+        if !self.is_own_place() {
+            return Err(Error::Outside(format!(
+                "{place} has no backup. Check its name, or remove restore-from to start empty"
+            )));
+        }
+        let own = owner::own_terms(shared).await?;
+        if backup.shards.is_empty() && own.has_used(&self.access.location()) {
+            return Err(Error::Store(format!(
+                "{place} is empty, although this node has had a backup there. Mount it, or start once without restore-from"
+            )));
+        }
+        Ok(())
+    }
+
+    /// `None`: the place has no backup, and this is a first start.
+    async fn plan<E: Env>(&self, shared: &Shared<E>, backup: &Backup) -> Result<Option<Plan>> {
         let plan = match backup.plan(self.moment, false) {
-            Err(Error::Empty) if !matches!(self.moment, Moment::At(_)) => return Ok(None),
+            Err(Error::Empty) if !matches!(self.moment, Moment::At(_)) => {
+                return self.check_first_start(shared, backup).await.map(|()| None);
+            }
             plan => plan?,
         };
         if let Some(end) = later_end(backup, self.moment, &plan) {
@@ -79,19 +104,17 @@ impl Wish {
         Ok(Some(plan))
     }
 
-    /// Who is filled from the place of its own backup becomes its owner, unless the former one still writes.
-    async fn inherit<E: Env>(
-        &self,
-        place: &Place<E>,
-        backup: &backup::plan::Backup,
-        id: OwnerId,
-    ) -> Result<()> {
-        if !self.is_own_place() || place.owners().await?.last().is_none_or(|owner| owner.id == id) {
+    /// Who is filled from the place of its own backup becomes its owner only by `backup-owner`, and only if the former one has stopped.
+    async fn inherit<E: Env>(&self, place: &Place<E>, backup: &Backup, id: OwnerId) -> Result<()> {
+        let former = place.owners().await?.pop().filter(|owner| owner.id != id && self.is_own_place());
+        let Some(former) = former else { return Ok(()) };
+        let name = &self.backup.owner_name;
+        if !owner::is_heir(place, former, name).await? {
             return Ok(());
         }
         let names: Vec<Name> = backup.shards.values().flat_map(|shard| shard.names()).copied().collect();
         if !owner::is_written(place, name::ROOT, &names, self.backup.interval).await? {
-            owner::claim(place, id, true).await?;
+            owner::claim(place, id, name, true).await?;
         }
         Ok(())
     }
@@ -141,21 +164,21 @@ fn shown_progress<E: Env>(shared: &Arc<Shared<E>>) -> Progress {
 
 /// Says why a restore waits, and waits.
 async fn wait_after<E: Env>(shared: &Shared<E>, error: &Error, failures: &mut u32) {
+    show_waiting(shared, error);
+    *failures = (*failures + 1).min(7);
+    tokio::time::sleep(std::time::Duration::from_millis(100 << *failures)).await;
+}
+
+fn show_waiting<E: Env>(shared: &Shared<E>, error: &Error) {
     let text = format!("restore-from waits, and tries again. {error}");
     let last = std::mem::replace(&mut shared.backup.report().last_error, text.clone());
     if last != text {
         tracing::warn!("{text}");
     }
-    *failures = (*failures + 1).min(7);
-    tokio::time::sleep(std::time::Duration::from_millis(100 << *failures)).await;
 }
 
 /// For a restore of `latest`: the newest moment that some shard has, if the plan stops before it.
-fn later_end(
-    backup: &backup::plan::Backup,
-    asked: Moment,
-    plan: &backup::plan::Plan,
-) -> Option<backup::Stamp> {
+fn later_end(backup: &Backup, asked: Moment, plan: &Plan) -> Option<backup::Stamp> {
     let shards = backup.shards.iter().filter(|(home, _)| home.number == plan.number);
     let end = shards.flat_map(|(_, shard)| shard.spans()).map(|span| span.to).max()?;
     (asked == Moment::Latest && end > plan.moment).then_some(end)

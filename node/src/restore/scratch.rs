@@ -1,12 +1,13 @@
 //! A node without ports, files or background work, in which one shard is replayed. Nothing expires in it, or a later PERSIST would be lost.
 
 use super::Place;
+use super::slot_filter::SlotFilter;
 use crate::backup::bases::{RDB_VERSION, Temporary};
 use crate::backup::marks::take_indexes;
 use crate::backup::owner::unusable;
 use crate::backup::place::READS_MAX;
 use crate::cold::loading::RoomMaker;
-use crate::config::{Config, NodeSettings};
+use crate::config::{BULK_BYTES_MAX, Config, NodeSettings};
 use crate::env::Env;
 use crate::persist::{Applier, FileSink, LoadRule, RdbLoader, SnapshotRequest, snapshot};
 use crate::shared::Shared;
@@ -81,12 +82,16 @@ impl Progress {
 pub(super) struct Scratch<E: Env> {
     pub shared: Arc<Shared<E>>,
     room: Option<RoomMaker<E>>,
+    /// `None`: all slots are replayed.
+    filter: Option<SlotFilter>,
 }
 
 impl<E: Env> Scratch<E> {
     pub async fn new(env: &E, databases: u16, flash: Option<&Flash>) -> Result<Scratch<E>> {
         let mut config = Config::default();
-        let mut directives = vec![("databases", databases.to_string())];
+        // The writes were accepted once, whatever the limit was then.
+        let mut directives =
+            vec![("databases", databases.to_string()), ("proto-max-bulk-len", BULK_BYTES_MAX.to_string())];
         if let Some(Flash { folder, maxmemory }) = flash {
             env.disk_of(folder).create_dir(RESTORE_FOLDER).map_err(|error| unusable(folder, &error))?;
             let own = format!("{folder}/{RESTORE_FOLDER}");
@@ -102,7 +107,7 @@ impl<E: Env> Scratch<E> {
         let settings = NodeSettings::from(&config);
         let shared = crate::node::build(env.clone(), config, settings, workers).0;
         crate::cold::open(&shared).map_err(Error::Local)?;
-        Ok(Scratch { room: RoomMaker::new(&shared), shared })
+        Ok(Scratch { room: RoomMaker::new(&shared), shared, filter: None })
     }
 
     /// `base` is the object that ends it.
@@ -110,10 +115,12 @@ impl<E: Env> Scratch<E> {
         place: &Place<E>,
         base: Name,
         flash: Option<&Flash>,
+        filter: Option<SlotFilter>,
         progress: &Progress,
     ) -> Result<Scratch<E>> {
         let (end, offset) = (BaseEnd::parse(&base, &place.read(base).await?)?, base.offsets().0);
-        let scratch = Scratch::new(&place.env, end.databases, flash).await?;
+        let mut scratch = Scratch::new(&place.env, end.databases, flash).await?;
+        scratch.filter = filter;
         let unloadable = |why: &dyn std::fmt::Display| {
             Error::Damaged(format!("The base of {base} cannot be loaded: {why}"))
         };
@@ -121,19 +128,36 @@ impl<E: Env> Scratch<E> {
         let pieces = (0..end.pieces).map(|number| Name { kind: Kind::Piece { offset, number }, ..base });
         let mut pieces = place.read_all(pieces, PIECES_AT_A_TIME);
         while let Some((_, piece)) = pieces.try_next().await? {
-            piece
-                .chunks(CHUNK_BYTES)
-                .try_for_each(|chunk| loader.push(chunk).map(drop))
-                .map_err(|error| unloadable(&error))?;
+            for chunk in piece.chunks(CHUNK_BYTES) {
+                loader.push(chunk).map_err(|error| unloadable(&error))?;
+                scratch.apply_filter();
+            }
+            if scratch.is_void() {
+                return Ok(scratch);
+            }
             progress.add(piece.len());
         }
         loader.finish().map_err(|error| unloadable(&error))?;
+        scratch.apply_filter();
         if loader.left_out() > 0 {
             return Err(unloadable(&"it has keys that this release cannot read"));
         }
         // What is restored belongs to no region, and has no outboxes.
         drop(scratch.shared.replace_slot_state(Default::default()));
         Ok(scratch)
+    }
+
+    /// Whether the filter has left out what a wanted key needs. Nothing more is replayed then.
+    pub fn is_void(&self) -> bool {
+        self.filter.as_ref().is_some_and(|filter| filter.is_crossed)
+    }
+
+    fn apply_filter(&mut self) {
+        let Some(mut filter) = self.filter.take() else { return };
+        // A rule of a time series writes to a key that no command names.
+        filter.is_crossed |= self.shared.engine.keyspace.linking() == storage::Linking::AcrossSlots;
+        self.keep_slots(|slot| filter.wants(slot));
+        self.filter = Some(filter);
     }
 
     fn loader(&self) -> RdbLoader<E> {
@@ -167,12 +191,13 @@ impl<E: Env> Scratch<E> {
         progress: &Progress,
     ) -> Result<()> {
         let Replay { base, until, .. } = *replay;
-        place.read_all(replay.begins.clone(), READS_MAX).try_for_each(async |_| Ok(())).await?;
         // The voters of a cluster decide its indexes, whatever its commands do.
         let mut indexes = (base.home.shard != SINGLE).then(|| self.take_definitions());
         let (mut reader, mut applier) = (LogReader::new(base.stamp), Applier::new(self.shared.clone()));
         let (mut logs, mut commands) = (place.read_all(replay.logs.clone(), READS_MAX), Vec::new());
-        while let Some((log, content)) = logs.try_next().await? {
+        while !self.is_void()
+            && let Some((log, content)) = logs.try_next().await?
+        {
             let (stream, from) = (read_log(&log, &content)?.1, log.offsets().0);
             let at = |offset: u64| offset.saturating_sub(from).min(stream.len() as u64) as usize;
             for chunk in stream[at(base.offsets().0)..at(end)].chunks(CHUNK_BYTES) {
@@ -181,7 +206,10 @@ impl<E: Env> Scratch<E> {
                     Entry::Command { args, raw }
                         if stamp <= until || args[0].eq_ignore_ascii_case(b"SELECT") =>
                     {
-                        commands.extend_from_slice(raw)
+                        match &mut self.filter {
+                            Some(filter) => filter.push(args, raw, &mut commands),
+                            None => commands.extend_from_slice(raw),
+                        }
                     }
                     Entry::Mark(mark) if stamp <= until => {
                         taken = taken.clone().and(take_mark(&mark, backup, &log, &mut indexes))
@@ -189,6 +217,9 @@ impl<E: Env> Scratch<E> {
                     _ => {}
                 })?;
                 taken?;
+                if self.is_void() {
+                    return Ok(());
+                }
                 self.apply(&mut applier, &commands)
                     .map_err(|why| Error::Damaged(format!("{log} cannot be replayed: {why}")))?;
                 commands.clear();

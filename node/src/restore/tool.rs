@@ -80,7 +80,7 @@ async fn answer(env: &Real, request: &Json) -> Result<Json> {
 }
 
 fn names(backup: &Backup) -> BTreeSet<&Name> {
-    backup.shards.values().flat_map(|shard| shard.names()).collect()
+    backup.shards.values().flat_map(|shard| shard.names()).filter(|name| !name.is_heartbeat()).collect()
 }
 
 async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Json> {

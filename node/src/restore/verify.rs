@@ -35,7 +35,7 @@ pub async fn verify<E: Env>(
     place.read_all(unread, READS_MAX).try_for_each(async |_| Ok(())).await?;
     let (mut replayed, mut compared) = (Vec::<(Name, Digest, &Replay)>::new(), 0);
     for (replay, next) in &stretches {
-        let mut scratch = Scratch::of_base(place, replay.base, flash, progress).await?;
+        let mut scratch = Scratch::of_base(place, replay.base, flash, None, progress).await?;
         for (_, digest_of_replay, earlier) in replayed.extract_if(.., |(base, ..)| *base == replay.base) {
             if digest_of_replay != digest(&scratch, replay.base.stamp)? {
                 return Err(Error::Damaged(format!(

@@ -49,7 +49,7 @@ const SCOPES: &[(Scope, &str)] = &[
     ),
     (
         Scope::Node,
-        "acl changes client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor ft.profile \
+        "acl backup changes client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor ft.profile \
          graph.config graph.info hotkeys latency lolwut memory mirror module monitor observe pfselftest \
          role script|show shutdown slowlog time",
     ),

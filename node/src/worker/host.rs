@@ -132,7 +132,9 @@ impl<E: Env> HostCx<'_, '_, E> {
     }
     /// Fails if `enable-protected-configs` keeps this client from setting the directive.
     pub(crate) fn check_protection(&self, config: &Config, directive: &Directive) -> Result<(), Error> {
-        if !directive.is_protected || self.is_enabled_in(config, "enable-protected-configs") {
+        // Otherwise only a restart could free the store, just when the backup lacks the newest writes.
+        let frees_store = directive.name == "backup-keep" && self.shared().backup.report().is_store_full();
+        if !directive.is_protected || frees_store || self.is_enabled_in(config, "enable-protected-configs") {
             return Ok(());
         }
         let name = directive.name;

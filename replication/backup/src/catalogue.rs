@@ -2,7 +2,7 @@
 
 use crate::name::{Fork, Home, Kind, Name, Term};
 use crate::{Error, Result, Stamp, moment};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The objects of one [`Home`].
 #[derive(Default)]
@@ -38,12 +38,13 @@ pub(crate) struct Chain {
     pub begins: Vec<Name>,
     pub bases: Vec<Name>,
     pub logs: Vec<Name>,
+    /// The places in `logs` before which an object is missing, in ascending order.
+    holes: Vec<usize>,
 }
 
 /// What a restore of one shard reads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Replay {
-    pub begins: Vec<Name>,
     /// Its end.
     pub base: Name,
     /// Without a hole. The first may begin before the base.
@@ -75,7 +76,8 @@ impl Catalogue {
                 .spans()
                 .map(|span| Span { to: span.to.min(last), ..span })
                 .collect::<Vec<_>>();
-            catalogue.terms[at].spans = spans.into_iter().filter(|span| span.from <= span.to).collect();
+            catalogue.terms[at].spans =
+                merged(spans.into_iter().filter(|span| span.from <= span.to).collect());
         }
         catalogue
     }
@@ -97,6 +99,27 @@ impl Catalogue {
     pub fn last_term(&self) -> Option<Term> {
         self.terms.last().map(|term| term.term)
     }
+    /// The newest log of a term.
+    pub fn last_log(&self, term: Term) -> Option<Name> {
+        self.terms.iter().find(|own| own.term == term)?.logs.last().copied()
+    }
+    /// The newest log of the newest term that can be restored, and a stamp from which on that term has been written.
+    pub fn newest_restorable(&self) -> Option<(Name, Stamp)> {
+        let term = &self.terms[self.newest_restorable_term()?];
+        Some((*term.logs.last()?, term.bases.first().map_or(term.begin_stamp, |base| base.stamp)))
+    }
+    fn newest_restorable_term(&self) -> Option<usize> {
+        self.terms.iter().rposition(|term| !term.spans.is_empty() && !term.logs.is_empty())
+    }
+    /// Whether a restore gives a later state than the stream of a term had at an offset. A term without objects is older than all.
+    pub fn is_beyond(&self, term: Term, offset: u64) -> bool {
+        let Some(newest) = self.newest_restorable_term() else { return false };
+        let chain = self.chain(newest);
+        match self.terms[newest].term == term || chain.begins.iter().any(|begin| begin.term == term) {
+            true => chain.logs.last().is_some_and(|log| offset < log.offsets().1),
+            false => !self.terms[newest..].iter().any(|later| later.term == term),
+        }
+    }
     /// One for each term, the oldest first.
     fn chains(&self) -> impl Iterator<Item = Chain> {
         (0..self.terms.len()).map(|at| self.chain(at))
@@ -107,7 +130,7 @@ impl Catalogue {
         let is_parent = |at: usize| {
             self.terms.iter().filter_map(TermObjects::fork).any(|fork| fork.parent == self.terms[at].term)
         };
-        let mut stretches = Vec::new();
+        let (mut stretches, mut known) = (Vec::new(), BTreeSet::new());
         for chain in (0..self.terms.len()).filter(|at| !is_parent(*at)).map(|at| self.chain(at)) {
             for (at, base) in chain.bases.iter().enumerate() {
                 let logs = chain.logs_behind(base);
@@ -115,14 +138,11 @@ impl Catalogue {
                     Some((logs.iter().position(|log| log.offsets().1 >= next.offsets().0)? + 1, Some(*next)))
                 };
                 let (count, next) = chain.bases.get(at + 1).and_then(reach).unwrap_or((logs.len(), None));
-                let replay = Replay {
-                    begins: Vec::new(),
-                    base: *base,
-                    logs: logs[..count].to_vec(),
-                    until: Stamp::MAX,
-                };
-                if !stretches.iter().any(|(known, _): &(Replay, _)| *known == replay) {
-                    stretches.push((replay, next));
+                if known.insert((*base, logs[..count].last().copied())) {
+                    stretches.push((
+                        Replay { base: *base, logs: logs[..count].to_vec(), until: Stamp::MAX },
+                        next,
+                    ));
                 }
             }
         }
@@ -159,24 +179,31 @@ impl Catalogue {
             chain.bases.extend(term.bases.iter().filter(|base| base.offsets().0 <= end));
             chain.logs.extend(term.logs.iter().filter(is_within));
         }
+        let follows_hole = |at: &usize| chain.logs[at - 1].offsets().1 != chain.logs[*at].offsets().0;
+        chain.holes = (1..chain.logs.len()).filter(follows_hole).collect();
         chain
     }
 
     /// `None`: it has not that moment. Before a failover the former primary's log counts, as its clients saw it.
     pub fn replay(&self, moment: Stamp) -> Option<Replay> {
+        self.replay_without(moment, &[])
+    }
+
+    /// As [`Catalogue::replay`], from the newest base that is not one of these.
+    pub fn replay_without(&self, moment: Stamp, damaged_bases: &[Name]) -> Option<Replay> {
         let at = self.terms.iter().position(|term| term.spans.iter().any(|span| span.contains(moment)))?;
         let chain = self.chain(at);
         let of_base = |base: &Name| {
             let logs = chain.logs_behind(base);
             let count = logs.iter().position(|log| log.stamp >= moment)? + 1;
-            Some(Replay {
-                begins: chain.begins.clone(),
-                base: *base,
-                logs: logs[..count].to_vec(),
-                until: moment,
-            })
+            Some(Replay { base: *base, logs: logs[..count].to_vec(), until: moment })
         };
-        chain.bases.iter().rev().filter(|base| base.stamp <= moment).find_map(of_base)
+        chain
+            .bases
+            .iter()
+            .rev()
+            .filter(|base| base.stamp <= moment && !damaged_bases.contains(base))
+            .find_map(of_base)
     }
 
     /// Fails if an object is missing that the log's last moment needs.
@@ -187,7 +214,7 @@ impl Catalogue {
         };
         let Some(at) = self.terms.iter().rposition(has_counted) else { return Ok(()) };
         let last = self.terms[at].logs.last().expect("it has counted");
-        match self.terms[at].begin.is_some() && self.chain(at).spans().any(|span| span.to >= last.stamp) {
+        match self.chain(at).spans().any(|span| span.to >= last.stamp) {
             true => Ok(()),
             false => Err(self.damage(at, last.stamp)),
         }
@@ -204,9 +231,7 @@ impl Catalogue {
     fn damage(&self, at: usize, moment: Stamp) -> Error {
         let (term, chain) = (&self.terms[at], self.chain(at));
         let (home, when) = (term.all[0].home, moment::text(moment));
-        let Some(base) =
-            chain.bases.iter().rfind(|base| base.stamp <= moment).filter(|_| term.begin.is_some())
-        else {
+        let Some(base) = chain.bases.iter().rfind(|base| base.stamp <= moment) else {
             let what = if term.begin.is_none() { "term/" } else { "base/" };
             return Error::Damaged(format!("An object in {home}{what} is missing, which {when} needs"));
         };
@@ -221,7 +246,9 @@ impl Catalogue {
         for (at, chain) in self.chains().enumerate() {
             for base in &chain.bases {
                 let reached = chain.logs_behind(base).last().unwrap_or(base).offsets().1;
-                if let Some(later) = chain.logs.iter().find(|log| log.offsets().0 > reached) {
+                if let Some(later) =
+                    chain.logs.get(chain.logs.partition_point(|log| log.offsets().0 <= reached))
+                {
                     let hole = format!("offsets {reached:016x} to {:016x}", later.offsets().0);
                     return Err(Error::Damaged(format!(
                         "The objects in {}log/ for the {hole} are missing",
@@ -229,7 +256,7 @@ impl Catalogue {
                     )));
                 }
             }
-            if self.terms[at].begin.is_none() {
+            if self.terms[at].begin.is_none() && chain.bases.is_empty() {
                 return Err(self.damage(at, self.terms[at].begin_stamp));
             }
         }
@@ -270,12 +297,12 @@ impl Chain {
         let offset = base.offsets().0;
         let is_before =
             |log: &Name| log.offsets().1 < offset || log.offsets().1 == offset && log.stamp < base.stamp;
-        let rest = &self.logs[self.logs.iter().position(|log| !is_before(log)).unwrap_or(self.logs.len())..];
-        if rest.first().is_none_or(|first| first.offsets().0 > offset) {
+        let first = self.logs.partition_point(is_before);
+        if self.logs.get(first).is_none_or(|first| first.offsets().0 > offset) {
             return &[];
         }
-        let hole = rest.windows(2).position(|pair| pair[0].offsets().1 != pair[1].offsets().0);
-        &rest[..hole.map_or(rest.len(), |at| at + 1)]
+        let hole = self.holes.get(self.holes.partition_point(|hole| *hole <= first));
+        &self.logs[first..hole.copied().unwrap_or(self.logs.len())]
     }
 
     fn spans(&self) -> impl Iterator<Item = Span> {
@@ -288,4 +315,15 @@ impl Span {
     pub fn contains(self, moment: Stamp) -> bool {
         (self.from..=self.to).contains(&moment)
     }
+}
+
+/// In ascending order, and without overlap.
+pub(crate) fn merged(mut spans: Vec<Span>) -> Vec<Span> {
+    spans.sort_unstable_by_key(|span| span.from);
+    spans.dedup_by(|next, last| {
+        let is_joined = next.from <= last.to + 1;
+        last.to = if is_joined { last.to.max(next.to) } else { last.to };
+        is_joined
+    });
+    spans
 }

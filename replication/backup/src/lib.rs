@@ -1,4 +1,4 @@
-//! Continuous backup: its formats, and the choice of the objects that a restore needs. `docs/protocol.md` has the rules B1 to B8.
+//! Continuous backup: its formats, and the choice of the objects that a restore needs. `docs/protocol.md` has the rules B1 to B11.
 //!
 //! A primary writes snapshots (*bases*) and its replication stream (the *log*) to a bucket or a directory (the *place*). Marks in the
 //! stream give each write a *stamp*: the wall clock in ms. One primary's time of writing is a *term*.
@@ -9,11 +9,13 @@
 #![doc(hidden)]
 
 pub mod catalogue;
+pub mod clock;
 pub mod log;
 pub mod mark;
 pub mod moment;
 pub mod name;
 pub mod object;
+pub mod own_terms;
 pub mod plan;
 pub mod retention;
 pub mod slots;
@@ -23,7 +25,7 @@ mod tests;
 
 use std::fmt;
 
-/// The wall clock in ms since 1970, as a shard counts it. It never goes back.
+/// The wall clock in ms since 1970, as a shard counts it. It never goes back under one number of an owner.
 pub type Stamp = u64;
 
 /// Why a place cannot be read, or has not what is asked for. Each has its sentence for the user.

@@ -36,6 +36,11 @@ impl LogReader {
         LogReader { buffer: Vec::new(), at: 0, partial: None, stamp, open: None }
     }
 
+    /// Whether all that was pushed has been handed on.
+    pub fn is_between_writes(&self) -> bool {
+        self.buffer.is_empty()
+    }
+
     /// Takes the next bytes, in pieces of any length.
     pub fn push(&mut self, bytes: &[u8], each: &mut dyn FnMut(Stamp, Entry<'_>)) -> Result<()> {
         self.buffer.extend_from_slice(bytes);

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! v1/owner/NUMBER-ID
+//! v1/probe
 //! v1/NUMBER/SHARD/term/STAMP-TERM[-PARENT-OFFSET]
 //! v1/NUMBER/SHARD/ready/STAMP-TERM
 //! v1/NUMBER/SHARD/slots/STAMP-TERM-OFFSET
@@ -15,6 +16,8 @@ use std::fmt;
 
 pub const ROOT: &str = "v1/";
 pub const OWNERS: &str = "v1/owner/";
+/// An empty object that replicas write, to see that they could go on with the backup.
+pub const PROBE: &str = "v1/probe";
 /// The shard of a single server.
 pub const SINGLE: ShardId = ShardId([0; 20]);
 
@@ -115,6 +118,11 @@ impl Name {
         };
         let name = Name { home, stamp, term: Term(term), kind };
         (stamp < 1 << 48 && name.to_string() == text).then_some(name)
+    }
+
+    /// A log without bytes, whose name says all: no write up to its stamp is missing.
+    pub fn is_heartbeat(&self) -> bool {
+        matches!(self.kind, Kind::Log { from, to, has_flush: false } if from == to)
     }
 
     /// The part of the stream that a log has, or the place in it of a base or of the owners of slots.

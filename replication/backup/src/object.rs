@@ -50,6 +50,14 @@ impl Keys {
         self.0.is_empty()
     }
 
+    /// False if the head of an object says that it is sealed with another key.
+    pub fn has_key_of(&self, object: &[u8]) -> bool {
+        match object.strip_prefix(MAGIC) {
+            Some([_version, 1, rest @ ..]) => self.0.iter().any(|key| rest.starts_with(&id_of(key))),
+            _ => true,
+        }
+    }
+
     /// `salt` is random.
     pub fn seal(&self, name: &str, content: &[u8], salt: [u8; 16]) -> Vec<u8> {
         assert!(content.len() <= CONTENT_BYTES_MAX, "a reader would refuse it");
@@ -106,12 +114,6 @@ impl Keys {
         let key = self.0.iter().find(|key| id_of(key) == id);
         key.ok_or_else(|| Error::Damaged(format!("{name} is encrypted{why}")))
     }
-}
-
-/// Whether the head of an object says that it is encrypted.
-#[doc(hidden)]
-pub fn is_encrypted(object: &[u8]) -> bool {
-    matches!(object.strip_prefix(MAGIC), Some([_version, 1, ..]))
 }
 
 pub(crate) fn damaged(name: impl std::fmt::Display) -> Error {

@@ -3,7 +3,7 @@
 //! A shard's own word counts: of those that say they own a slot, the one with the highest version. Where none does, the slot has
 //! just left its owner, and the newest table says where it went. Both have agreed on their stamps before (B3).
 
-use crate::catalogue::{Catalogue, Replay, Span};
+use crate::catalogue::{Catalogue, Replay, Span, merged};
 use crate::moment::{self, Moment};
 use crate::name::{Home, Kind, Name};
 use crate::slots::SlotTable;
@@ -65,20 +65,34 @@ impl Backup {
         self.tables.keys().chain(self.damaged_tables.keys())
     }
 
+    /// The tables that may say something new. Most repeat the one before, since each base has one.
+    pub fn table_changes(&self) -> impl Iterator<Item = &Name> {
+        let mut before = None;
+        let changes = self.tables.iter().filter(move |(name, table)| {
+            let repeats = before.replace((name.home, *table)) == Some((name.home, *table));
+            !repeats || self.damaged_tables.keys().any(|damaged| damaged.home == name.home)
+        });
+        changes.map(|(name, _)| name).chain(self.damaged_tables.keys())
+    }
+
     /// The first damage that the names and the tables show.
     pub fn check_all(&self) -> Result<()> {
         if let Some(why) = self.damaged_tables.values().next() {
             return Err(why.clone());
         }
-        self.shards.values().filter(|shard| !self.is_being_deleted(shard)).try_for_each(Catalogue::check_all)
+        let mut staying = self.shards.iter().filter(|(home, shard)| !self.is_being_deleted(**home, shard));
+        staying.try_for_each(|(_, shard)| shard.check_all())
     }
 
     /// A shard that has left is deleted whole once another's horizon has passed it. Its bases go first, and its log may stay for long.
-    fn is_being_deleted(&self, shard: &Catalogue) -> bool {
-        let has_passed_it = |other| retention::horizon(other, 0) > Some(shard.newest_stamp());
+    fn is_being_deleted(&self, home: Home, shard: &Catalogue) -> bool {
+        let has_passed_it = |(other, objects): (&Home, &Catalogue)| {
+            retention::horizon(objects, 0)
+                .is_some_and(|horizon| retention::has_passed(*other, horizon, home, shard))
+        };
         let needs_it = |number: &u32| self.shards_at(*number, Stamp::MAX).any(|own| std::ptr::eq(own, shard));
         shard.terms.iter().all(|term| term.bases.is_empty())
-            && self.shards.values().any(has_passed_it)
+            && self.shards.iter().any(has_passed_it)
             && !self.numbers().last().is_some_and(needs_it)
     }
 
@@ -229,7 +243,7 @@ impl Backup {
     fn windows_of(&self, number: u32) -> Vec<Span> {
         let spans =
             self.shards.iter().filter(|(home, _)| home.number == number).flat_map(|(_, shard)| shard.spans());
-        let changes = self.table_names().filter(|name| name.home.number == number).map(|name| name.stamp);
+        let changes = self.table_changes().filter(|name| name.home.number == number).map(|name| name.stamp);
         let borders: BTreeSet<Stamp> =
             spans.flat_map(|span| [span.from, span.to + 1]).chain(changes).collect();
         let is_whole = |span: &Span| {
@@ -336,14 +350,4 @@ fn ranges(mut slots: Vec<Slot>) -> Vec<SlotRange> {
 
 fn shards_of(sources: &[Sources]) -> BTreeSet<ShardId> {
     sources.chunk_by(|a, b| a == b).flat_map(|same| same[0].shards()).collect()
-}
-
-fn merged(mut spans: Vec<Span>) -> Vec<Span> {
-    spans.sort_unstable_by_key(|span| span.from);
-    spans.dedup_by(|next, last| {
-        let is_joined = next.from <= last.to + 1;
-        last.to = if is_joined { last.to.max(next.to) } else { last.to };
-        is_joined
-    });
-    spans
 }

@@ -3,17 +3,29 @@
 //! Invariant (B8): each moment from the horizon on that could be restored before can be restored afterwards.
 
 use crate::Stamp;
-use crate::catalogue::Catalogue;
-use crate::name::{Kind, Name};
+use crate::catalogue::{Catalogue, merged};
+use crate::name::{Home, Kind, Name};
 use std::collections::BTreeSet;
 
-/// The oldest moment that has to stay. Age counts back from the newest one that can be restored, for the log may be far behind the bases.
-/// Two bases always stay. `None`: there are fewer.
+/// The oldest moment that has to stay; 0: all. Age counts back from the newest one that can be restored, for the log may be far behind
+/// the bases. Gaps do not count, so a step of the clock ages nothing (B10). Two bases always stay. `None`: there are fewer.
 pub fn horizon(shard: &Catalogue, keep_ms: u64) -> Option<Stamp> {
     let mut bases = Vec::from_iter(shard.terms.iter().flat_map(|term| &term.bases).map(|base| base.stamp));
     bases.sort_unstable();
     let second_newest = *bases.iter().nth_back(1)?;
-    Some(shard.spans().map(|span| span.to).max()?.saturating_sub(keep_ms).min(second_newest))
+    let mut left_ms = keep_ms;
+    for span in merged(shard.spans().collect()).iter().rev() {
+        if span.to - span.from >= left_ms {
+            return Some((span.to - left_ms).min(second_newest));
+        }
+        left_ms -= span.to - span.from;
+    }
+    Some(0)
+}
+
+/// Whether all of `other`, to which nobody writes any more, lies before the horizon of `own`. Stamps under different numbers do not compare.
+pub fn has_passed(own: Home, horizon: Stamp, other: Home, objects: &Catalogue) -> bool {
+    other.number < own.number && horizon > 0 || other.number == own.number && objects.newest_stamp() < horizon
 }
 
 /// In the order in which they are to be deleted.
@@ -40,15 +52,13 @@ pub fn obsolete(shard: &Catalogue, horizon: Stamp) -> Vec<Name> {
             terms.extend(linking);
         }
     }
+    terms.extend(shard.names().filter(|name| name.stamp >= oldest).map(|name| name.term));
     let is_needed = |name: &Name| match name.kind {
         _ if name.stamp >= horizon => true,
         Kind::Log { .. } | Kind::BaseEnd { .. } => needed.contains(name),
         Kind::Piece { offset, .. } => needed.contains(&Name { kind: Kind::BaseEnd { offset }, ..*name }),
         Kind::Slots { .. } => name.stamp >= oldest,
-        Kind::Ready | Kind::Begin(_) => {
-            let is_young = |other: &Name| other.term == name.term && other.stamp >= oldest;
-            terms.contains(&name.term) || shard.names().any(is_young)
-        }
+        Kind::Ready | Kind::Begin(_) => terms.contains(&name.term),
     };
     in_order(shard.names().filter(|name| !is_needed(name)))
 }

@@ -19,13 +19,40 @@ pub trait Store: Send + Sync + 'static {
     fn clock_ahead_ms(&self) -> Option<i64> {
         None
     }
+    /// Why the last request has failed, if it has. Its call may still be repeating it.
+    fn trouble(&self) -> Option<String> {
+        None
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Address {
     Directory(String),
-    S3 { bucket: String, prefix: String, endpoint: Option<String>, region: Option<String> },
+    S3(Bucket),
 }
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Bucket {
+    pub name: String,
+    pub prefix: String,
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    /// Each of [`OPTIONS`] that is given, with its value.
+    pub options: Vec<(&'static str, String)>,
+}
+
+const FLAG: &[&str] = &["true", "false"];
+/// Further options of an S3 place, by the names of `object_store`, with their values. One without values takes an id or an ARN.
+const OPTIONS: [(&str, &[&str]); 8] = [
+    ("checksum_algorithm", &["sha256", "none"]),
+    ("request_payer", FLAG),
+    ("server_side_encryption", &["AES256", "aws:kms", "aws:kms:dsse"]),
+    ("sse_bucket_key_enabled", FLAG),
+    ("sse_kms_key_id", &[]),
+    ("unsigned_payload", FLAG),
+    ("use_dualstack_endpoint", FLAG),
+    ("virtual_hosted_style_request", FLAG),
+];
 
 impl Address {
     /// `Err`: what is wrong. It does not repeat the text, which may have a password.
@@ -39,13 +66,31 @@ impl Address {
         }
     }
 
+    /// One line, which is the same for all ways to reach the place. The endpoint is not in it, since a store may have several.
+    pub fn location(&self) -> String {
+        let text = match self {
+            Address::Directory(path) => format!("file://{path}"),
+            Address::S3(bucket) => format!("s3://{}/{}", bucket.name, bucket.prefix),
+        };
+        text.escape_default().to_string().replace(' ', "%20")
+    }
+
+    /// Whether both name the same objects.
+    pub fn is_same_place(&self, other: &Address) -> bool {
+        let is_same_store = match (self, other) {
+            (Address::S3(own), Address::S3(other)) => own.endpoint == other.endpoint,
+            _ => true,
+        };
+        is_same_store && self.location() == other.location()
+    }
+
     fn of_s3(text: &str) -> Result<Address, String> {
         let (path, options) = text.split_once('?').unwrap_or((text, ""));
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         if bucket.is_empty() || !bucket.bytes().all(|c| c.is_ascii_alphanumeric() || b".-_".contains(&c)) {
             return Err("the name of a bucket has letters, digits, dots and dashes. Credentials come from backup-credentials".into());
         }
-        let (mut endpoint, mut region) = (None, None);
+        let (mut endpoint, mut region, mut others) = (None, None, Vec::new());
         for option in options.split('&').filter(|option| !option.is_empty()) {
             match option.split_once('=') {
                 Some(("endpoint", url)) if is_endpoint(url) => {
@@ -55,10 +100,31 @@ impl Address {
                     return Err("endpoint is http://HOST:PORT or https://HOST, without a password".into());
                 }
                 Some(("region", name)) if is_region(name) => region = Some(name.into()),
-                _ => return Err("the options of an S3 place are endpoint=URL and region=NAME".into()),
+                pair => others.push(other_option(pair.unwrap_or_default())?),
             }
         }
-        Ok(Address::S3 { bucket: bucket.into(), prefix: prefix.trim_matches('/').into(), endpoint, region })
+        let (name, prefix) = (bucket.into(), prefix.trim_matches('/').into());
+        Ok(Address::S3(Bucket { name, prefix, endpoint, region, options: others }))
+    }
+}
+
+fn other_option((name, value): (&str, &str)) -> Result<(&'static str, String), String> {
+    let Some((name, values)) = OPTIONS.iter().find(|(known, _)| *known == name) else {
+        let others = OPTIONS.map(|(name, _)| name).join(", ");
+        return Err(format!("the options of an S3 place are endpoint=URL, region=NAME, {others}"));
+    };
+    if values.is_empty() {
+        let is_id =
+            !value.is_empty() && value.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_:/".contains(&c));
+        return if is_id {
+            Ok((name, value.into()))
+        } else {
+            Err(format!("{name} is the id or the ARN of a key"))
+        };
+    }
+    match values.iter().find(|known| known.eq_ignore_ascii_case(value)) {
+        Some(known) => Ok((name, known.to_string())),
+        None => Err(format!("{name} is {}", values.join(" or "))),
     }
 }
 

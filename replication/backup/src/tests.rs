@@ -8,7 +8,7 @@ use crate::name::{Fork, Home, Kind, Name, Owner, OwnerId, Term};
 use crate::object::Keys;
 use crate::plan::Backup;
 use crate::slots::SlotTable;
-use crate::store::Address;
+use crate::store::{Address, Bucket};
 use crate::{Error, retention};
 use proto::resp::encode_command;
 use proto::{ShardId, SlotRange};
@@ -100,7 +100,7 @@ fn a_window_reaches_from_the_base_to_the_last_log() {
 
 #[test]
 fn a_missing_object_fails_the_latest_moment() {
-    for (line, place) in [(0, "term/"), (2, "base/"), (4, "log/"), (5, "log/")] {
+    for (line, place) in [(2, "base/"), (4, "log/"), (5, "log/")] {
         let error = plan(&alone_without(line), Moment::Latest, false).unwrap_err();
         assert!(matches!(&error, Error::Damaged(text) if text.contains(place)), "{line}: {error}");
     }
@@ -328,8 +328,12 @@ fn a_transaction_counts_at_its_label_however_the_stream_is_cut() {
 #[test]
 fn places_and_moments_are_read_as_people_write_them() {
     let (endpoint, region) = (Some("http://minio:9000".into()), Some("eu-1".into()));
-    let s3 = Address::S3 { bucket: "b".into(), prefix: "x/y".into(), endpoint, region };
-    assert_eq!(Address::parse("S3://b/x/y/?endpoint=http://minio:9000/&region=eu-1"), Ok(s3));
+    let options = vec![("server_side_encryption", "AES256".into())];
+    let s3 = Address::S3(Bucket { name: "b".into(), prefix: "x/y".into(), endpoint, region, options });
+    assert!(s3.is_same_place(&Address::parse("s3://b/x/y?endpoint=http://minio:9000").unwrap()));
+    assert!(!s3.is_same_place(&Address::parse("s3://b/x/y").unwrap()));
+    let text = "S3://b/x/y/?endpoint=http://minio:9000/&region=eu-1&server_side_encryption=aes256";
+    assert_eq!(Address::parse(text), Ok(s3));
     assert_eq!(Address::parse("file:///mnt/a b/"), Ok(Address::Directory("/mnt/a b".into())));
     for wrong in [
         "/mnt",
@@ -337,6 +341,7 @@ fn places_and_moments_are_read_as_people_write_them() {
         "s3://",
         "s3://id:secret@b/x",
         "s3://b?secret=1",
+        "s3://b?server_side_encryption=secret",
         "s3://b?endpoint=http://id:secret@h",
     ] {
         assert!(Address::parse(wrong).is_err_and(|why| !why.contains("secret")), "{wrong}");
@@ -353,7 +358,7 @@ fn a_place_that_has_lost_a_folder_is_not_empty() {
     let whole =
         ["a 1 90 term", "a 1 100 slots 1 0-16383=a", "a 1 100 base 5", "a 1 200 log 0 9", "a 1 100 ready"];
     let latest = |lines: &[&str]| plan(&backup(lines), Moment::Latest, false);
-    for lost in ["term", "slots", "base", "log"] {
+    for lost in ["slots", "base", "log"] {
         let rest = Vec::from_iter(whole.into_iter().filter(|line| !line.contains(lost)));
         assert!(
             matches!(latest(&rest), Err(Error::Damaged(text)) if text.contains(&format!("/{lost}/"))),
@@ -377,4 +382,63 @@ fn bases_that_the_log_has_not_reached_make_nothing_obsolete() {
     let whole = backup(&lines);
     let shard = whole.shards.values().next().unwrap();
     assert_eq!(retention::obsolete(shard, retention::horizon(shard, 10).unwrap()), []);
+}
+
+#[test]
+fn only_a_term_without_a_base_of_its_own_needs_its_first_object() {
+    assert_eq!(plan(&alone_without(0), Moment::Latest, false).unwrap(), ["a@399 0-16383 111"]);
+    let error = plan(&alone_and(&["a 2 499 log 30 35"]), Moment::Latest, false).unwrap_err();
+    assert!(matches!(&error, Error::Damaged(text) if text.contains("term/")), "{error}");
+}
+
+#[test]
+fn an_older_base_stands_in_for_a_damaged_one() {
+    let whole = alone_and(&["a 1 250 base 15"]);
+    let shard = whole.shards.values().next().unwrap();
+    let newest = shard.replay(399).unwrap().base;
+    let older = shard.replay_without(399, &[newest]).unwrap();
+    assert_eq!((newest.stamp, older.base.stamp, older.logs.len()), (250, 100, 3));
+    assert_eq!(shard.replay_without(399, &[newest, older.base]), None);
+}
+
+#[test]
+fn a_gap_ages_nothing() {
+    let ahead = ["a 2 900000 term", "a 2 900000 base 0", "a 2 900010 base 5", "a 2 900050 log 0 9"];
+    let whole = alone_and(&ahead);
+    let shard = whole.shards.values().next().unwrap();
+    assert_eq!([150, 1000].map(|keep_ms| retention::horizon(shard, keep_ms)), [Some(299), Some(0)]);
+    assert_eq!(retention::obsolete(shard, 299), []);
+}
+
+/// Work that grows with the product of bases and logs would not end here.
+#[test]
+fn a_busy_week_is_listed() {
+    let home = Home { number: 1, shard: crate::name::SINGLE };
+    let name = |stamp, kind| Name { home, stamp, term: Term(1), kind };
+    let (mut names, mut tables) = (vec![name(0, Kind::Begin(None))], std::collections::BTreeMap::new());
+    let table = SlotTable::of_single_server();
+    for second in 0..604_800 {
+        names.push(name(second * 1000 + 999, Kind::Log { from: second, to: second + 1, has_flush: false }));
+        if second % 60 == 0 {
+            names.push(name(second * 1000, Kind::BaseEnd { offset: second }));
+            tables.insert(name(second * 1000, Kind::Slots { offset: second }), table.clone());
+        }
+    }
+    let week = Backup { shards: Catalogue::of_all(names), tables, ..Backup::default() };
+    assert_eq!((windows(&week), week.check_all()), (vec![(0, 604_799_999)], Ok(())));
+    assert_eq!(week.shards[&home].stretches().len(), 10_080);
+}
+
+#[test]
+fn a_snapshot_is_older_than_the_backup_by_its_term_and_offset() {
+    let forked = alone_and(&["a 2 450 term 1 20", "a 2 499 log 20 25", "a 3 600 term"]);
+    let restarted = alone_and(&["a 2 500 term", "a 2 510 base 0", "a 2 599 log 0 7"]);
+    let is_beyond = |backup: &Backup, (term, offset)| {
+        backup.shards.values().next().unwrap().is_beyond(Term(term), offset)
+    };
+    assert_eq!(
+        [(1, 24), (2, 24), (9, 99), (2, 25), (3, 0)].map(|at| is_beyond(&forked, at)),
+        [true, true, true, false, false]
+    );
+    assert_eq!([(1, 99), (2, 6), (2, 7)].map(|at| is_beyond(&restarted, at)), [true, true, false]);
 }

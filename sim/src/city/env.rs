@@ -30,6 +30,8 @@ struct Inner {
     drift_ppm: i64,
     /// What the wall clock shows besides, in ms.
     skew_ms: AtomicI64,
+    /// The same for a jump that ends with the process. `None`: the process has not started.
+    jump_ms: Mutex<Option<i64>>,
     anchor: Anchor,
     /// Code of [`Env::exit`] plus one; 0: it was not called.
     exited: AtomicI64,
@@ -57,6 +59,12 @@ impl SimEnv {
     pub(crate) fn shift_clock(&self, ms: i64) {
         self.inner.skew_ms.fetch_add(ms, Ordering::Relaxed);
     }
+    /// Sets the clock of a running process so far from the right time. The next process starts with the right one.
+    pub(crate) fn jump_clock(&self, ms: i64) {
+        if let Some(jump_ms) = &mut *proto::lock(&self.inner.jump_ms) {
+            *jump_ms = ms;
+        }
+    }
     pub(crate) fn set_store(&self, store: Arc<dyn Store>) {
         self.inner.store.get_or_init(|| store);
     }
@@ -77,6 +85,7 @@ impl SimEnv {
             entropy: Mutex::new(seed | 1),
             drift_ppm,
             skew_ms: AtomicI64::new(skew_ms),
+            jump_ms: Mutex::default(),
             anchor: Anchor::default(),
             exited: AtomicI64::new(0),
             lives: AtomicU64::new(0),
@@ -122,6 +131,7 @@ impl SimEnv {
     pub fn begin(&self) {
         self.inner.lives.fetch_add(1, Ordering::Relaxed);
         self.inner.exited.store(0, Ordering::Relaxed);
+        *proto::lock(&self.inner.jump_ms) = None;
     }
 }
 
@@ -159,11 +169,16 @@ impl Env for SimEnv {
         let since_epoch = turmoil::since_epoch().unwrap_or_default().as_millis() as i64;
         // An origin of an hour, so that subtracting intervals never meets zero.
         let mono_us = 3_600_000_000 + drifted;
-        let system = since_epoch + self.inner.skew_ms.load(Ordering::Relaxed);
+        let system = since_epoch
+            + self.inner.skew_ms.load(Ordering::Relaxed)
+            + proto::lock(&self.inner.jump_ms).unwrap_or(0);
         Now {
             mono: Mono(mono_us as u64),
             wall: WallMs(system + self.inner.anchor.correction_ms(system - mono_us / 1000)),
         }
+    }
+    fn has_started(&self) {
+        *proto::lock(&self.inner.jump_ms) = Some(0);
     }
     fn anchor(&self) -> Option<&Anchor> {
         Some(&self.inner.anchor)

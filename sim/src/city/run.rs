@@ -186,7 +186,7 @@ pub(super) fn simulate(
     if plan.feed.is_some() {
         feed::start_clients(&mut sim, plan, &ips, &stage, workload.clone());
     }
-    backup.iter().for_each(|backup| backup.start_clients(&mut sim, plan, &ips, &stage));
+    backup.iter().for_each(|backup| backup.start_clients(&mut sim, plan, &ips, &envs, &stage));
     for c in 0..plan.clients {
         let (stage, ips, seed, durability) = (stage.clone(), ips.clone(), plan.seed, plan.durability);
         let (has_searches, has_graphs) = (plan.has_searches, plan.has_graphs);

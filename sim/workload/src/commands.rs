@@ -170,6 +170,7 @@ pub const LEFT_OUT: [(&[&str], &str); 10] = [
     (&["debug"], "it is switched off in production"),
     (
         &[
+            "backup",
             "sentinel",
             "cluster|drained",
             "sync",

@@ -37,13 +37,26 @@ pub fn apply(builder: AmazonS3Builder, source: &str) -> Result<AmazonS3Builder, 
     if source == "instance" {
         return Ok(builder);
     }
-    if let Some(path) = source.strip_prefix("file:") {
-        let file = CredentialFile(to_path(path));
+    let named = source.strip_prefix("file:").map(to_path);
+    let is_shared = named.is_none();
+    if let Some(path) = named.or_else(|| shared_file(&variable)) {
+        let file = CredentialFile { path, profile: variable("AWS_PROFILE"), is_shared };
         return file.read().map(|_| builder.with_credentials(Arc::new(file)));
     }
     Ok(of_environment(&variable)?
         .into_iter()
         .fold(builder, |builder, (key, value)| builder.with_config(key, value)))
+}
+
+/// The file of AWS's own tools, if a variable asks for it and none names another source.
+fn shared_file(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+    if SOURCES.iter().any(|(needed, _)| variable(needed[0].0).is_some()) {
+        return None;
+    }
+    let usual = || {
+        variable("AWS_PROFILE").and(variable("HOME")).map(|home| Path::new(&home).join(".aws/credentials"))
+    };
+    variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(usual)
 }
 
 /// The settings of the first source whose first variable is set.
@@ -66,7 +79,12 @@ fn of_environment(variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<(Key,
 
 /// It is read for each request, so it may be replaced at any time.
 #[derive(Debug)]
-struct CredentialFile(PathBuf);
+struct CredentialFile {
+    path: PathBuf,
+    profile: Option<String>,
+    /// It has the profiles of other programs too, so no other one stands in for a missing one.
+    is_shared: bool,
+}
 
 impl CredentialFile {
     fn read(&self) -> Result<AwsCredential, String> {
@@ -74,16 +92,26 @@ impl CredentialFile {
             std::fs::read(path)
                 .map(|bytes| String::from_utf8_lossy(&proto::file_text::plain(&bytes)).into_owned())
         };
-        let lines = match self.0.is_dir() {
+        let lines = match self.path.is_dir() {
             // A Secret of Kubernetes, with a file for each name.
             true => Ok(NAMES
-                .map(|name| format!("{name}={}\n", text(&self.0.join(name)).unwrap_or_default().trim()))
+                .map(|name| format!("{name}={}\n", text(&self.path.join(name)).unwrap_or_default().trim()))
                 .concat()),
-            false => text(&self.0).map_err(|error| error.to_string()),
+            false => text(&self.path).map_err(|error| error.to_string()),
         };
         lines
-            .and_then(|lines| of_lines(&lines))
-            .map_err(|why| format!("The credentials in {} cannot be used: {why}", self.0.display()))
+            .and_then(|lines| of_lines(self.profile_in(&lines)?))
+            .map_err(|why| format!("The credentials in {} cannot be used: {why}", self.path.display()))
+    }
+
+    /// The lines of the profile that `AWS_PROFILE` names, or else all.
+    fn profile_in<'a>(&self, text: &'a str) -> Result<&'a str, String> {
+        let name = self.profile.as_deref().unwrap_or("default");
+        match text.split_once(&format!("[{name}]")) {
+            Some((_, rest)) => Ok(rest.split_once("\n[").map_or(rest, |(own, _)| own)),
+            None if self.is_shared => Err(format!("it has no profile {name}")),
+            None => Ok(text),
+        }
     }
 }
 
@@ -136,6 +164,16 @@ mod tests {
             assert_eq!(of(&[needed[0].0, needed[1].0]), Ok(2));
         }
         assert_eq!(of(&[NAMES[0], NAMES[1], NAMES[2], "AWS_WEB_IDENTITY_TOKEN_FILE"]), Ok(3));
+    }
+
+    #[test]
+    fn a_profile_is_taken_from_the_shared_file() {
+        let of = |set: &[&str]| shared_file(&|name| set.contains(&name).then(|| "x".into()));
+        assert_eq!(of(&["AWS_PROFILE", "HOME"]), Some("x/.aws/credentials".into()));
+        assert_eq!([of(&["HOME"]), of(&["AWS_PROFILE", "HOME", NAMES[0]])], [None, None]);
+        let file = CredentialFile { path: PathBuf::new(), profile: Some("own".into()), is_shared: true };
+        assert_eq!(file.profile_in("[own]\na=1\n[default]\na=2"), Ok("\na=1"));
+        assert!(file.profile_in("[default]\na=2").is_err());
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod credentials;
 mod directory;
 mod s3;
+mod transport;
 
 use crate::config::bytes::to_path;
 use backup::object::Keys;
@@ -16,6 +17,13 @@ pub struct Access {
     pub key_file: String,
     pub credentials: String,
     pub ca_file: String,
+}
+
+impl Access {
+    /// As [`Address::location`].
+    pub(crate) fn location(&self) -> String {
+        Address::parse(&self.place).map(|address| address.location()).unwrap_or_default()
+    }
 }
 
 pub type Opened = (Arc<dyn Store>, Keys);
@@ -32,9 +40,7 @@ pub(super) fn open(access: &Access) -> Result<Opened, String> {
     };
     let store: Arc<dyn Store> = match Address::parse(&access.place)? {
         Address::Directory(path) => Arc::new(directory::Directory(to_path(&path))),
-        Address::S3 { bucket, prefix, endpoint, region } => {
-            Arc::new(s3::S3::open(bucket, prefix, endpoint, region, access)?)
-        }
+        Address::S3(bucket) => Arc::new(s3::S3::open(bucket, access)?),
     };
     Ok((store, keys))
 }

@@ -1,64 +1,45 @@
 //! A bucket as the place of a backup, by `object_store`. Its requests run on a thread of their own, which ends with the store.
 
+use super::transport::{Transport, explained, with_causes};
 use super::{Access, credentials};
 use crate::config::bytes::to_path;
-use backup::store::Store;
+use backup::store::{Bucket, Store};
 use futures_util::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
-use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
-};
 use object_store::path::Path;
-use object_store::{Certificate, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use std::io;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// For one request. Choice: a piece of a base at one megabit a second.
-const TIMEOUT: Duration = Duration::from_secs(150);
-/// The library tries again so often, within about a second. The node itself goes on for ever.
-const RETRIES: usize = 3;
+/// The library repeats a request that gets 5xx, 429 or no answer, with exponential backoff and jitter, as S3's manual advises.
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(10),
+        base: 2.0,
+    },
+    max_retries: usize::MAX,
+    // Temporary credentials are renewed five minutes before they expire, and a request is signed once.
+    retry_timeout: Duration::from_secs(120),
+};
 
 pub struct S3 {
     bucket: Arc<AmazonS3>,
     /// Empty, or it ends with a slash.
     prefix: String,
     runtime: tokio::runtime::Handle,
-    clock: Clock,
+    transport: Transport,
     _running: tokio::sync::oneshot::Sender<()>,
 }
 
 impl S3 {
-    pub fn open(
-        bucket: String,
-        prefix: String,
-        endpoint: Option<String>,
-        region: Option<String>,
-        access: &Access,
-    ) -> Result<S3, String> {
-        let prefix = if prefix.is_empty() { prefix } else { prefix + "/" };
+    pub fn open(bucket: Bucket, access: &Access) -> Result<S3, String> {
+        let prefix = if bucket.prefix.is_empty() { String::new() } else { format!("{}/", bucket.prefix) };
         Path::parse(&prefix).map_err(|error| error.to_string())?;
-        let region = region
-            .or_else(|| credentials::variable("AWS_REGION"))
-            .or_else(|| credentials::variable("AWS_DEFAULT_REGION"));
-        let clock = Clock::default();
-        let mut builder = AmazonS3Builder::new()
-            .with_client_options(options(endpoint.as_deref(), &access.ca_file)?)
-            .with_bucket_name(bucket)
-            .with_region(region.unwrap_or_else(|| "us-east-1".into()))
-            // Object Lock needs a checksum.
-            .with_checksum_algorithm(Checksum::SHA256)
-            .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig {
-                max_retries: RETRIES,
-                retry_timeout: Duration::from_secs(20),
-                ..RetryConfig::default()
-            })
-            .with_http_connector(clock.clone());
-        builder = match endpoint {
-            Some(endpoint) => builder.with_endpoint(checked(endpoint)?),
-            None => builder,
-        };
+        let transport = Transport::default();
+        let builder =
+            builder(bucket, &access.ca_file, &credentials::variable)?.with_http_connector(transport.clone());
         let bucket =
             credentials::apply(builder, &access.credentials)?.build().map_err(|error| with_causes(&error))?;
         let (_running, ended) = tokio::sync::oneshot::channel();
@@ -73,7 +54,7 @@ impl S3 {
         let spawned = std::thread::Builder::new().name("backup-store".into()).spawn(run);
         let runtime = spawned.and_then(|_| told.recv().map_err(io::Error::other)?);
         let runtime = runtime.map_err(|error| format!("The system refuses a thread: {error}"))?;
-        Ok(S3 { bucket: Arc::new(bucket), prefix, runtime, clock, _running })
+        Ok(S3 { bucket: Arc::new(bucket), prefix, runtime, transport, _running })
     }
 
     fn call<T: Send + 'static, F: Future<Output = object_store::Result<T>> + Send + 'static>(
@@ -135,8 +116,47 @@ impl Store for S3 {
     }
 
     fn clock_ahead_ms(&self) -> Option<i64> {
-        *proto::lock(&self.clock.ahead_ms)
+        self.transport.clock_ahead_ms()
     }
+
+    fn trouble(&self) -> Option<String> {
+        self.transport.trouble()
+    }
+}
+
+/// What the place does not say comes from the usual variables.
+fn builder(
+    bucket: Bucket,
+    ca_file: &str,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<AmazonS3Builder, String> {
+    let first_of = |names: [&str; 2]| names.into_iter().find_map(variable);
+    let region = bucket.region.or_else(|| first_of(["AWS_REGION", "AWS_DEFAULT_REGION"]));
+    let endpoint = bucket.endpoint.or_else(|| first_of(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
+    let ca_file =
+        if ca_file.is_empty() { variable("AWS_CA_BUNDLE").unwrap_or_default() } else { ca_file.into() };
+    let has_option =
+        |name: &str, value: &str| bucket.options.iter().any(|own| own.0 == name && own.1 == value);
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(options(endpoint.as_deref(), &ca_file)?)
+        .with_bucket_name(&bucket.name)
+        .with_region(region.unwrap_or_else(|| "us-east-1".into()))
+        .with_disable_bulk_delete(true)
+        .with_retry(RETRIES);
+    // Object Lock needs a checksum.
+    if !has_option("checksum_algorithm", "none") {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    for (name, value) in bucket.options.iter().filter(|(name, _)| *name != "checksum_algorithm") {
+        builder = builder.with_config(name.parse().map_err(|error| with_causes(&error))?, value);
+    }
+    let Some(mut endpoint) = endpoint else { return Ok(builder) };
+    // The library expects the bucket in such an endpoint.
+    let with_bucket = format!("://{}.", bucket.name);
+    if has_option("virtual_hosted_style_request", "true") && !endpoint.contains(&with_bucket) {
+        endpoint = endpoint.replacen("://", &with_bucket, 1);
+    }
+    Ok(builder.with_endpoint(checked(endpoint.trim_end_matches('/').into())?))
 }
 
 /// The library panics at a URL that it cannot read.
@@ -147,7 +167,7 @@ fn checked(endpoint: String) -> Result<String, String> {
 
 fn options(endpoint: Option<&str>, ca_file: &str) -> Result<ClientOptions, String> {
     let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
-    let options = ClientOptions::new().with_timeout(TIMEOUT).with_allow_http(is_plain);
+    let options = ClientOptions::new().with_timeout_disabled().with_allow_http(is_plain);
     if ca_file.is_empty() {
         // A system without authorities can still speak plain HTTP.
         let needs_none = is_plain && credentials::variable("AWS_WEB_IDENTITY_TOKEN_FILE").is_none();
@@ -163,64 +183,30 @@ fn options(endpoint: Option<&str>, ca_file: &str) -> Result<ClientOptions, Strin
     Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
 }
 
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |error| error.source()).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use backup::store::Address;
+    use object_store::aws::AmazonS3ConfigKey as Key;
+
+    fn setting(place: &str, key: &str) -> Option<String> {
+        let Ok(Address::S3(bucket)) = Address::parse(place) else { panic!("{place} is no bucket") };
+        let variable = |name: &str| (name == "AWS_ENDPOINT_URL").then(|| "http://store:9000/".into());
+        builder(bucket, "", &variable).unwrap().get_config_value(&key.parse::<Key>().unwrap())
     }
-    text
-}
 
-/// Of an error in XML, its code and its message. Its other parts may repeat credentials.
-fn explained(text: &str) -> String {
-    let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-    let Some(code) = element("Code") else {
-        let advice = if text.contains("redirect") {
-            ". The bucket may be in another region: add region=NAME to the place"
-        } else {
-            ""
-        };
-        return format!("{text}{advice}");
-    };
-    let region = element("Region").map(|region| format!(" Add region={region} to the place."));
-    format!(
-        "{code}: {}{}",
-        element("Message").unwrap_or_default(),
-        region.filter(|_| code.starts_with("Authorization")).unwrap_or_default()
-    )
-}
-
-/// Compares the `Date` of each answer with this machine's clock.
-#[derive(Clone, Default, Debug)]
-struct Clock {
-    ahead_ms: Arc<Mutex<Option<i64>>>,
-}
-
-#[derive(Debug)]
-struct Watched(HttpClient, Clock);
-
-impl HttpConnector for Clock {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Watched(ReqwestConnector::default().connect(options)?, self.clone())))
-    }
-}
-
-#[async_trait::async_trait]
-impl HttpService for Watched {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let sent_ms = jiff::Timestamp::now().as_millisecond();
-        let response = self.0.execute(request).await?;
-        let date = response
-            .headers()
-            .get("date")
-            .map(|date| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date.as_bytes()));
-        if let Some(Ok(date)) = date {
-            // It has whole seconds, and was read at some time during the request.
-            let (ms, now_ms) = (date.as_millisecond(), jiff::Timestamp::now().as_millisecond());
-            *proto::lock(&self.1.ahead_ms) = Some((ms - now_ms).max(0) + (ms + 1000 - sent_ms).min(0));
+    #[test]
+    fn options_and_variables_reach_the_library() {
+        let encrypted = "s3://b?server_side_encryption=aws:kms&sse_kms_key_id=alias/k";
+        for (place, key, value) in [
+            ("s3://b", "endpoint", Some("http://store:9000")),
+            ("s3://b?endpoint=http://own", "endpoint", Some("http://own")),
+            ("s3://b?virtual_hosted_style_request=true", "endpoint", Some("http://b.store:9000")),
+            ("s3://b?checksum_algorithm=none", "checksum_algorithm", None),
+            (encrypted, "server_side_encryption", Some("aws:kms")),
+            (encrypted, "sse_kms_key_id", Some("alias/k")),
+        ] {
+            assert_eq!(setting(place, key).as_deref(), value, "{place}");
         }
-        Ok(response)
     }
 }

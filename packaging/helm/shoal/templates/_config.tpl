@@ -27,6 +27,7 @@ cluster-preferred-endpoint-type hostname
 {{- with .Values.backup }}
 {{- with .to }}
 backup-to {{ quote . }}
+backup-owner {{ include "shoal.host" $ | quote }}
 {{- end }}
 {{- $from := .restoreFrom | default .to }}
 {{- if and $from (ne $from "none") }}

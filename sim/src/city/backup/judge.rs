@@ -3,7 +3,8 @@
 use super::witness::{ACCOUNTS, account};
 use super::{Archive, BackupCoverage, KEEP_S};
 use crate::city::env::SimEnv;
-use backup::log::LogReader;
+use backup::log::{Entry, LogReader};
+use backup::mark::Mark;
 use backup::moment::Moment;
 use backup::object::read_log;
 use backup::plan::Backup;
@@ -210,8 +211,13 @@ async fn check_stamps(place: &Place<SimEnv>, backup: &Backup) -> Result<(), Stri
             let (start, mut lowest) =
                 (replay.base.offsets().0.saturating_sub(log.offsets().0) as usize, Stamp::MAX);
             // 0: the stamp is the base's, which no mark has said again.
-            let read = reader.push(&stream[start..], &mut |stamp, _| {
-                lowest = if stamp > 0 { lowest.min(stamp) } else { lowest }
+            let read = reader.push(&stream[start..], &mut |stamp, entry| {
+                // These change nothing, so they may wait behind heartbeats (B11).
+                let is_idle = matches!(
+                    entry,
+                    Entry::Mark(Mark::Saved(_)) | Entry::Command { args: [b"SELECT", _], .. }
+                );
+                lowest = if stamp > 0 && !is_idle { lowest.min(stamp) } else { lowest }
             });
             read.map_err(|error| error.to_string())?;
             if lowest <= closed {

@@ -1,6 +1,7 @@
-//! A city with a continuous backup. Its store fails, its clocks differ, and after the run moments of it are restored and judged.
+//! A city with a continuous backup. Its store fails, its clocks differ and jump, and after the run moments of it are restored and judged.
 
 mod judge;
+mod mishaps;
 pub(crate) mod store;
 mod witness;
 
@@ -39,10 +40,11 @@ pub(super) struct Archive {
     store: Arc<SimStore>,
     notes: witness::Notes,
     skew_ms_max: u64,
+    has_mishaps: bool,
     coverage: RefCell<BackupCoverage>,
 }
 
-/// `has_store_faults`: the store fails and is away.
+/// `has_store_faults`: the store fails, is away and gets full, and clocks jump.
 pub fn run_with_backup(plan: &Plan, has_store_faults: bool) -> (Report, BackupCoverage) {
     let mut plan = Plan { busy_ms_max: 0, clients: plan.clients.min(1), ..plan.clone() };
     // Bases would keep the turn for snapshots from replicas.
@@ -52,8 +54,13 @@ pub fn run_with_backup(plan: &Plan, has_store_faults: bool) -> (Report, BackupCo
     // The model of the workload of everything has one clock.
     let skew_ms_max = if plan.everything.is_none() { SKEWS_MS_MAX[plan.seed as usize % 3] } else { 0 };
     let store = Arc::new(SimStore::new(has_store_faults.then_some(plan.seed ^ 0x5704E)));
-    let archive =
-        Rc::new(Archive { store, notes: Default::default(), skew_ms_max, coverage: Default::default() });
+    let archive = Rc::new(Archive {
+        store,
+        notes: Default::default(),
+        skew_ms_max,
+        has_mishaps: has_store_faults,
+        coverage: Default::default(),
+    });
     let report = simulate(&plan, false, Some(&archive)).0;
     (report, archive.coverage.take())
 }
@@ -75,9 +82,23 @@ impl Archive {
     }
 
     /// The workload of everything would flush and evict their keys.
-    pub fn start_clients(self: &Rc<Self>, sim: &mut Sim<'_>, plan: &Plan, ips: &[IpAddr], stage: &Rc<Stage>) {
+    pub fn start_clients(
+        self: &Rc<Self>,
+        sim: &mut Sim<'_>,
+        plan: &Plan,
+        ips: &[IpAddr],
+        envs: &[SimEnv],
+        stage: &Rc<Stage>,
+    ) {
         if plan.everything.is_some() {
             return;
+        }
+        if self.has_mishaps {
+            let draw = mishaps::draw(self.store.clone(), envs.to_vec(), stage.clone(), plan.seed);
+            sim.client("mishaps", async move {
+                draw.await;
+                Ok(())
+            });
         }
         let (archive, stage, ips, seed, durability) =
             (self.clone(), stage.clone(), ips.to_vec(), plan.seed, plan.durability);

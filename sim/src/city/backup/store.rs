@@ -1,4 +1,4 @@
-//! The store of a city's backup. It fails, loses replies and is away for seconds. It remembers what was deleted, so that each moment of
+//! The store of a city's backup. It fails, loses replies, and is away or full for seconds. It remembers what was deleted, so that each moment of
 //! a run can be judged.
 
 use backup::name::OWNERS;
@@ -16,6 +16,8 @@ struct Inner {
     /// `None`: nothing fails.
     rng: Option<Rng>,
     away_until_ms: u64,
+    /// It refuses uploads, and answers all else.
+    is_full: bool,
     changed: Vec<String>,
 }
 
@@ -28,12 +30,24 @@ impl SimStore {
     /// Without a seed it never fails.
     pub fn new(seed: Option<u64>) -> SimStore {
         let (objects, deleted, changed) = Default::default();
-        SimStore(Mutex::new(Inner { objects, deleted, rng: seed.map(Rng::new), away_until_ms: 0, changed }))
+        SimStore(Mutex::new(Inner {
+            objects,
+            deleted,
+            rng: seed.map(Rng::new),
+            away_until_ms: 0,
+            is_full: false,
+            changed,
+        }))
     }
 
     pub fn heal(&self) {
         let mut inner = proto::lock(&self.0);
-        (inner.rng, inner.away_until_ms) = (None, 0);
+        (inner.rng, inner.away_until_ms, inner.is_full) = (None, 0, false);
+    }
+    /// A store that is healed does not get full.
+    pub fn set_full(&self, is_full: bool) {
+        let mut inner = proto::lock(&self.0);
+        inner.is_full = is_full && inner.rng.is_some();
     }
     /// Brings back all that was deleted.
     pub fn undelete(&self) {
@@ -68,6 +82,9 @@ impl SimStore {
 impl Store for SimStore {
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.call(|inner| {
+            if inner.is_full {
+                return Err(io::Error::other("the store is full"));
+            }
             inner.deleted.remove(name);
             let before = inner.objects.insert(name.into(), bytes.into());
             // Each primary of a cluster may claim the place.

@@ -1,0 +1,157 @@
+//! Whether a node's own backup has writes that its RDB file lacks, as after a crash. An append-only file counts as newer, since it gets
+//! each write first.
+
+use super::Wish;
+use crate::backup::owner::{self, ID_FILE, Identity, unusable};
+use crate::backup::state::POSITION_AUX;
+use crate::env::Env;
+use crate::shared::Shared;
+use backup::name::{OwnerId, SINGLE, Term};
+use backup::own_terms::Writer;
+use backup::{Error, Result, Stamp};
+use proto::ShardId;
+use std::sync::Arc;
+use storage::rdb::{Decoder, Event, LoadOptions};
+
+/// The auxiliary fields that count here stand before those of any length.
+const HEAD_BYTES: usize = 4096;
+/// An RDB file that is older than the backup stays, with this behind its name.
+const OLDER_SUFFIX: &str = ".before-restore";
+
+/// What the head of an RDB file says of its age.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Snapshot {
+    /// `None`: it was saved outside of a term, or by another program.
+    position: Option<(Term, u64)>,
+    /// Its field `ctime`, which has whole seconds.
+    saved_ms: Option<Stamp>,
+}
+
+/// The node's RDB file, if only the store can say whether it is the newest. The node has data files.
+pub(super) async fn doubtful_snapshot<E: Env>(
+    shared: &Arc<Shared<E>>,
+    wish: &Wish,
+) -> Result<Option<Snapshot>> {
+    let (env, node, is_cluster) = (&shared.env, shared.clone(), shared.settings().is_cluster);
+    let has_log = env.blocking(move || crate::persist::load::has_log(&node)).await.map_err(Error::Local)?;
+    if has_log || !wish.is_own_place() {
+        return Ok(None);
+    }
+    let own = owner::own_terms(shared).await?;
+    let location = wish.access.location();
+    let has_used_place = match (&own.followed, own.last()) {
+        // Any member of a shard may become its primary.
+        (Some(followed), _) => is_cluster && *followed == location,
+        (None, Some(last)) => last.location == location && own.has_used(&location),
+        // An earlier release has no file of terms.
+        (None, None) => is_cluster || owner::read(env, ID_FILE).await?.is_some(),
+    };
+    if !has_used_place {
+        return Ok(None);
+    }
+    let snapshot = read_head(shared).await?;
+    let end =
+        own.last().filter(|_| own.followed.is_none()).and_then(|last| Some((last.term, last.end_offset?)));
+    let is_final =
+        snapshot.position.zip(end).is_some_and(|(saved, end)| saved.0 == end.0 && saved.1 >= end.1);
+    Ok((!is_final).then_some(snapshot))
+}
+
+/// `member`: the ids of the node's cluster and shard. `Err(Error::Store)`: the node has to wait for the store.
+pub(super) async fn is_backup_newer<E: Env>(
+    shared: &Shared<E>,
+    wish: &Wish,
+    snapshot: Snapshot,
+    member: Option<(OwnerId, ShardId)>,
+) -> Result<bool> {
+    let dbfilename = shared.settings().dbfilename.clone();
+    match compare(shared, wish, snapshot, member).await {
+        Err(Error::Store(text)) => Err(Error::Store(format!(
+            "The backup may be newer than {dbfilename}. To load that file all the same, start without restore-from. {text}"
+        ))),
+        Ok(true) => {
+            tracing::warn!(
+                "restore-from: the backup is newer than {dbfilename}, and is loaded in its place. The file stays as {dbfilename}{OLDER_SUFFIX}"
+            );
+            Ok(true)
+        }
+        result => result,
+    }
+}
+
+async fn compare<E: Env>(
+    shared: &Shared<E>,
+    wish: &Wish,
+    snapshot: Snapshot,
+    member: Option<(OwnerId, ShardId)>,
+) -> Result<bool> {
+    let place = wish.open(&shared.env).await?;
+    let backup = place.survey().await?;
+    wish.check_first_start(shared, &backup).await?;
+    let (id, shard) = match member {
+        Some(member) => member,
+        None => (Identity::default().id(shared).await?, SINGLE),
+    };
+    let owners = place.owners().await?;
+    if owners.last().is_none_or(|owner| owner.id != id) {
+        return Ok(false);
+    }
+    let is_own = |number: u32| owners.iter().any(|owner| owner.number == number && owner.id == id);
+    let mut homes = backup.shards.iter().rev().filter(|(home, _)| home.shard == shard && is_own(home.number));
+    let Some((objects, (log, since))) =
+        homes.find_map(|(_, objects)| Some((objects, objects.newest_restorable()?)))
+    else {
+        return Ok(false);
+    };
+    // A single server does not load what a copy of it has written.
+    let own = owner::own_terms(shared).await?;
+    if member.is_none() && own.writer_of(log.term, log.stamp) == Writer::Other {
+        return Ok(false);
+    }
+    Ok(match (snapshot.position, snapshot.saved_ms) {
+        (Some((term, offset)), _) => objects.is_beyond(term, offset),
+        // An earlier release has written both. If it was shut down, it has saved after its last upload.
+        (None, Some(saved_ms)) if own.last().is_none() => saved_ms + 1000 < log.stamp,
+        (None, Some(saved_ms)) => saved_ms <= since,
+        (None, None) => false,
+    })
+}
+
+/// Moves the RDB file out of the way of a restore, if there is one.
+pub(super) async fn keep_snapshot<E: Env>(shared: &Shared<E>) -> Result<()> {
+    let (disk, path) = (shared.env.disk(), shared.settings().dbfilename.clone());
+    let rename =
+        move || match disk.rename(&path, &format!("{path}{OLDER_SUFFIX}")).and_then(|()| disk.sync_dir("")) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(unusable(&path, &error)),
+            _ => Ok(()),
+        };
+    shared.env.blocking(rename).await
+}
+
+/// Loading reports a file that is damaged.
+async fn read_head<E: Env>(shared: &Shared<E>) -> Result<Snapshot> {
+    let (disk, path) = (shared.env.disk(), shared.settings().dbfilename.clone());
+    let read = move || {
+        let mut head = vec![0; HEAD_BYTES];
+        let len = disk.read_at(&path, 0, &mut head).map_err(|error| unusable(&path, &error))?;
+        head.truncate(len);
+        Ok(head)
+    };
+    let (mut decoder, mut snapshot) = (Decoder::new(LoadOptions::default()), Snapshot::default());
+    decoder.push(&shared.env.blocking(read).await?);
+    while let Ok(Some(event @ (Event::Header { .. } | Event::Aux(..)))) = decoder.next() {
+        let Event::Aux(name, value) = event else { continue };
+        let text = String::from_utf8_lossy(&value);
+        if name == POSITION_AUX {
+            snapshot.position = position(&text);
+        } else if name == b"ctime" {
+            snapshot.saved_ms = text.parse::<u32>().ok().map(|seconds| u64::from(seconds) * 1000);
+        }
+    }
+    Ok(snapshot)
+}
+
+fn position(text: &str) -> Option<(Term, u64)> {
+    let (term, offset) = text.split_once(' ')?;
+    Some((Term(u64::from_str_radix(term, 16).ok()?), offset.parse().ok()?))
+}
