@@ -15,7 +15,7 @@ pub(crate) mod place;
 mod replica;
 mod retention;
 pub(crate) mod state;
-mod term;
+pub(crate) mod term;
 mod watch;
 
 use crate::config::backup::Settings;

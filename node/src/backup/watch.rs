@@ -17,18 +17,26 @@ const READING_RETRY: Duration = Duration::from_secs(5);
 impl<E: Env> Sender<'_, E> {
     /// Ends when the log cannot go on there. `first` has the bytes of the object `begin`.
     pub async fn watch_place(&self, target: &Target<E>, begin: Name, first: &Sealed) {
-        let (mut lost, mut renewed) = (None, None);
+        let (state, mut lost, mut renewed) = (&self.shared.backup, None, None);
+        let is_takeover_asked = || state.is_takeover_asked.load(Ordering::Relaxed);
         loop {
             match lost {
-                None => _ = tokio::time::timeout(OWNER_LOOK, self.is_look_due.notified()).await,
+                None => tokio::select! {
+                    biased;
+                    _ = tokio::time::timeout(OWNER_LOOK, self.is_look_due.notified()) => {}
+                    () = self.until(is_takeover_asked) => {}
+                },
                 Some(_) => _ = tokio::time::timeout(OWNER_LOOK, self.until(|| self.may_be_serving())).await,
             }
+            let was_asked = is_takeover_asked();
             if !self.is_owner(target).await {
                 return self.note_gap("the place has another owner, or was emptied");
             }
             if self.role.cluster.is_none() && self.has_successor(target, begin).await {
                 return self.note_gap("another process with this node's id has begun to write to the place");
             }
+            // The owner has nothing to take, and the command must not wait for a day on which it has.
+            state.is_takeover_asked.fetch_and(!was_asked, Ordering::Relaxed);
             lost = self.lost_object(target).await;
             match &lost {
                 // The successor of a primary that is cut off may delete its objects.

@@ -50,9 +50,12 @@ fn takeover<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     if shared.state.is_replica.load(Ordering::Acquire) {
         return Err(Error::text("ERR A replica writes no backup. Send BACKUP TAKEOVER to its primary"));
     }
-    // A node that writes the backup has nothing to take.
-    let is_owner = shared.backup.report().state() == "ok";
-    shared.backup.is_takeover_asked.store(!is_owner, Ordering::Relaxed);
+    if crate::backup::term::role(shared).is_err() {
+        return Err(Error::text(
+            "TRYAGAIN This node is not the primary of a cluster that has formed and is restored",
+        ));
+    }
+    shared.backup.is_takeover_asked.store(true, Ordering::Relaxed);
     cx.out.simple("Takeover started");
     Ok(HostOutcome::Done)
 }

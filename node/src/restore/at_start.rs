@@ -135,9 +135,9 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
     if is_repeated && let Moment::At(at) = wish.moment {
         owner::write(env, RESTORED_FILE, format!("{at} {}", newest_moment(&backup))).await?;
     }
-    owner::write(env, PENDING_FILE, String::new()).await?;
-    if has_files {
-        newer::keep_snapshot(shared).await?;
+    match has_files {
+        true => newer::keep_snapshot(shared).await?,
+        false => owner::write(env, PENDING_FILE, String::new()).await?,
     }
     let (disk, name) = (env.disk(), shared.settings().dbfilename.clone());
     let path = file.path.clone();
