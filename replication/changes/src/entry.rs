@@ -24,6 +24,9 @@ pub fn push_field(out: &mut Vec<u8>, prefix: &[u8], name: &[u8], value: &[u8]) {
 impl<'a> Entry<'a> {
     /// It is not known how many entries are missing.
     pub const UNKNOWN_GAP: Entry<'static> = Entry { event: b"gap", key: None, fields: b"\x04lost\x02-1" };
+    /// The same of all slots of a stream. It travels in the outbox of one of them.
+    pub const STREAM_GAP: Entry<'static> =
+        Entry { fields: b"\x04slot\x02-1\x04lost\x02-1", ..Entry::UNKNOWN_GAP };
 
     pub fn write(&self, out: &mut Vec<u8>) {
         push_bytes(out, self.event);
@@ -46,6 +49,23 @@ impl<'a> Entry<'a> {
 
     pub(crate) fn check(&self) -> Result<(), Damaged> {
         Reader(self.fields).items(|from| from.bytes().and(from.bytes()).map(drop)).collect()
+    }
+
+    /// Its fields with `omitted memory` in place of the value. `None`: they would be no shorter.
+    pub fn fields_without_value(&self) -> Option<Vec<u8>> {
+        let (mut words, mut out) = (self.words(), Vec::new());
+        while let Some((name, value)) = words.next().zip(words.next()) {
+            if name != b"value" && !name.starts_with(b".") {
+                push_field(&mut out, b"", name, value);
+            }
+        }
+        push_field(&mut out, b"", b"omitted", b"memory");
+        (out.len() < self.fields.len()).then_some(out)
+    }
+
+    /// As [`Entry::write`], with [`Entry::fields_without_value`].
+    pub fn write_without_value(&self, out: &mut Vec<u8>) {
+        Entry { fields: self.fields_without_value().as_deref().unwrap_or(self.fields), ..*self }.write(out);
     }
 
     /// Names and values of the other fields, in turn.

@@ -147,3 +147,21 @@ fn format_1_stays_as_it_is() {
         assert_eq!(Piece::read(&bytes[..bytes.len() - 1]), Err(Damaged));
     }
 }
+
+#[test]
+fn a_value_is_omitted_only_if_that_saves_memory() {
+    let without_value = |words: &str| {
+        let (words, mut fields) = (Vec::from_iter(words.split(' ').map(str::as_bytes)), Vec::new());
+        words.chunks(2).for_each(|pair| push_field(&mut fields, b"", pair[0], pair[1]));
+        let fields = Entry { event: b"set", key: None, fields: &fields }.fields_without_value()?;
+        let words = Entry { event: b"set", key: None, fields: &fields }.words().map(String::from_utf8_lossy);
+        Some(Vec::from_iter(words).join(" "))
+    };
+    assert_eq!(
+        without_value("expires 5 type string value 1234567890").unwrap(),
+        "expires 5 type string omitted memory"
+    );
+    assert_eq!(without_value("type hash .a 123456 .b 123456").unwrap(), "type hash omitted memory");
+    assert_eq!(without_value("type string value 1"), None);
+    assert_eq!(without_value("type list omitted type"), None);
+}

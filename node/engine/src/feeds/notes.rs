@@ -13,7 +13,7 @@ use proto::Slot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
-use storage::{Kind, ValueRef};
+use storage::Kind;
 
 /// What a thread keeps for its write.
 #[derive(Default)]
@@ -39,13 +39,13 @@ enum What {
     Touched,
     /// A class and a name.
     Event(u32, &'static str),
-    /// The key had this value, and may be gone. `None`: there was no room for it.
-    Had(Option<Copied>),
+    /// The key had this value, and may be gone.
+    Had(Copied),
 }
 
 /// The locked keys of a command.
 pub(crate) trait Values {
-    fn get(&mut self, db: u16, key: &[u8]) -> Option<ValueRef<'_>>;
+    fn get(&mut self, db: u16, key: &[u8]) -> Option<storage::Entry<'_>>;
 }
 
 /// What one command has said of one key.
@@ -53,7 +53,7 @@ pub(crate) trait Values {
 struct Story {
     /// The place of one of its notes.
     note: usize,
-    former_values: VecDeque<Option<Copied>>,
+    former_values: VecDeque<Copied>,
     is_touched: bool,
     /// An event names what the command has done. Those of expiry do not.
     is_named: bool,
@@ -86,8 +86,9 @@ fn taking(catalogue: &Catalogue, set: u16, classes: u32) -> impl Iterator<Item =
     all.filter(move |(index, definition)| set & 1 << index != 0 && definition.classes & classes != 0)
 }
 
-fn value_bytes_max(catalogue: &Catalogue, set: u16, classes: u32) -> usize {
-    taking(catalogue, set, classes).map(|(_, definition)| definition.value_bytes_max).max().unwrap_or(0)
+/// `None`: no feed of the set takes one of these classes.
+fn value_bytes_max(catalogue: &Catalogue, set: u16, classes: u32) -> Option<usize> {
+    taking(catalogue, set, classes).map(|(_, definition)| definition.value_bytes_max).max()
 }
 
 impl Notes {
@@ -136,15 +137,12 @@ impl Notes {
         if set == 0 {
             return;
         }
-        let Some(value) = values.get(db, key) else { return };
-        let copied = match value_bytes_max(
-            &self.catalogue,
-            set,
-            notify::GENERIC | notify::EXPIRED | notify::EVICTED,
-        ) {
-            0 => Some(Copied::default()),
-            _ if self.values.len() > pending::bytes_max(&self.catalogue) => None,
-            bytes_max => Some(value::copy(Some(value), bytes_max, i64::MIN, &mut self.values)),
+        let Some(entry) = values.get(db, key) else { return };
+        let classes = notify::GENERIC | notify::EXPIRED | notify::EVICTED;
+        let bytes_max = value_bytes_max(&self.catalogue, set, classes).unwrap_or(0);
+        let copied = match self.values.len() > pending::bytes_max(&self.catalogue) {
+            true => value::copy_without_value(entry, &mut self.values),
+            false => value::copy(Some(entry), bytes_max, i64::MIN, &mut self.values),
         };
         self.add(db, key, set, What::Had(copied));
     }
@@ -178,7 +176,7 @@ impl Notes {
         for (index, definition) in taking(&self.catalogue, set, class) {
             let fields = if definition.value_bytes_max == 0 { &[][..] } else { &omitted };
             let entry = Entry { event: event.as_bytes(), key: Some(key), fields };
-            self.pending.add(&self.catalogue, index, Slot::of_key(key), Some(entry));
+            self.pending.add(&self.catalogue, index, Slot::of_key(key), entry);
         }
     }
 
@@ -201,7 +199,7 @@ impl Notes {
     fn add_for_slot(&mut self, feeds: &Feeds, db: u16, slot: Slot, classes: u32, entry: Entry<'_>) {
         self.renew(feeds);
         for (index, _) in taking(&self.catalogue, u16::MAX, classes).filter(|(_, own)| own.id.db == db) {
-            self.pending.add(&self.catalogue, index, slot, Some(entry));
+            self.pending.add(&self.catalogue, index, slot, entry);
         }
     }
 
@@ -272,7 +270,7 @@ impl<'a> Maker<'a> {
             story.is_named |= class & notify::ALL != 0 && !matches!(event, "expired" | "hexpired");
             story.is_removed = is_removal(event);
             match story.former_values.pop_front_if(|_| is_removal(event)) {
-                Some(copied) => self.add(note, class, event, copied),
+                Some(copied) => self.add(note, class, event, &copied),
                 None => self.add_present(note, class, event),
             }
         }
@@ -281,12 +279,12 @@ impl<'a> Maker<'a> {
 
     /// Adds what the events of a key have left out: a write that has none, and a removal without `del`.
     fn complete(&mut self, note: &Note, mut story: Story, command: &str) {
-        let kind = self.values.get(note.db, self.key(note)).map(|value| value.kind());
+        let kind = self.values.get(note.db, self.key(note)).map(|entry| entry.kind());
         let is_untold = story.is_touched && !story.is_named;
         match (kind, story.former_values.pop_front()) {
             (Some(_), _) if is_untold || story.is_removed => self.add_present(note, class_of(kind), command),
             (None, Some(copied)) if !story.is_removed && (story.is_touched || story.is_named) => {
-                self.add(note, notify::GENERIC, "del", copied)
+                self.add(note, notify::GENERIC, "del", &copied)
             }
             (None, None) if !story.is_removed && is_untold => self.add_present(note, class_of(kind), command),
             _ => {}
@@ -295,33 +293,27 @@ impl<'a> Maker<'a> {
 
     /// Adds an entry with the value that the key has now.
     fn add_present(&mut self, note: &Note, class: u32, event: &str) {
+        let Some(bytes_max) = value_bytes_max(self.catalogue, note.feeds, class) else { return };
         let (kept, key) = (self.copies.len(), self.key(note));
-        let copied = match value_bytes_max(self.catalogue, note.feeds, class) {
-            0 => Some(Copied::default()),
-            _ if self.pending.is_full(self.catalogue) => None,
-            bytes_max => {
-                Some(value::copy(self.values.get(note.db, key), bytes_max, self.now_ms, self.copies))
-            }
-        };
-        self.add(note, class, event, copied);
+        let copied = value::copy(self.values.get(note.db, key), bytes_max, self.now_ms, self.copies);
+        self.add(note, class, event, &copied);
         self.copies.truncate(kept);
     }
 
-    /// Adds an entry to each feed that takes it. `copied`: `None` if it is lost for those that take values.
-    fn add(&mut self, note: &Note, class: u32, event: &str, copied: Option<Copied>) {
-        let key = self.key(note);
+    /// Adds an entry to each feed that takes it.
+    fn add(&mut self, note: &Note, class: u32, event: &str, copied: &Copied) {
+        let (key, expiry) = (self.key(note), &self.copies[copied.fields.start..copied.type_at]);
         for (index, definition) in taking(self.catalogue, note.feeds, class) {
             let without_value;
-            let fields = match &copied {
-                _ if definition.value_bytes_max == 0 => Some(&[][..]),
-                Some(Copied { value: Some((kind, size)), .. }) if *size > definition.value_bytes_max => {
-                    without_value = value::omitted(*kind, "size");
-                    Some(&without_value[..])
+            let fields = match copied.value {
+                _ if definition.value_bytes_max == 0 => expiry,
+                Some((kind, size)) if size > definition.value_bytes_max => {
+                    without_value = [expiry, &value::omitted(kind, "size")[..]].concat();
+                    &without_value[..]
                 }
-                Some(copied) => Some(&self.copies[copied.fields.clone()]),
-                None => None,
+                _ => &self.copies[copied.fields.clone()],
             };
-            let entry = fields.map(|fields| Entry { event: event.as_bytes(), key: Some(key), fields });
+            let entry = Entry { event: event.as_bytes(), key: Some(key), fields };
             self.pending.add(self.catalogue, index, Slot::of_key(key), entry);
         }
     }

@@ -1,7 +1,7 @@
 //! The entries of a write that has not ended, and how they get into the outboxes (C1).
 
 use super::feed::ChangeFeed;
-use super::state::{Catalogue, Feeds};
+use super::state::{Catalogue, Feeds, value_bytes_of};
 use crate::Unit;
 use crate::slot_state::piece;
 use changes::{Entry, Piece, Section};
@@ -15,8 +15,8 @@ const WRITE_BYTES_MAX: usize = 256 << 20;
 pub(super) struct Pending {
     list: Vec<Item>,
     bytes: Vec<u8>,
-    /// Room for the entries of a group, the group, and its piece.
-    scratch: [Vec<u8>; 3],
+    /// Room for the entries of a group, the same without values, the group, and its piece.
+    scratch: [Vec<u8>; 4],
 }
 
 struct Item {
@@ -26,7 +26,7 @@ struct Item {
     entry: Option<Range<usize>>,
 }
 
-/// What one write may copy. Entries beyond that could not be kept anyway.
+/// What one write may copy of values. Its entries without values may take as much again. More could not be kept anyway.
 pub(super) fn bytes_max(catalogue: &Catalogue) -> usize {
     catalogue.buffer_bytes.min(WRITE_BYTES_MAX)
 }
@@ -44,15 +44,13 @@ impl Pending {
         self.list.is_empty()
     }
 
-    pub fn is_full(&self, catalogue: &Catalogue) -> bool {
-        self.bytes.len() > bytes_max(catalogue)
-    }
-
-    /// `entry`: `None` if it is lost.
-    pub fn add(&mut self, catalogue: &Catalogue, feed: usize, slot: Slot, entry: Option<Entry<'_>>) {
-        let start = self.bytes.len();
-        let entry = entry.filter(|_| !self.is_full(catalogue)).map(|entry| {
-            entry.write(&mut self.bytes);
+    pub fn add(&mut self, catalogue: &Catalogue, feed: usize, slot: Slot, entry: Entry<'_>) {
+        let (start, bytes_max) = (self.bytes.len(), bytes_max(catalogue));
+        let entry = (start <= 2 * bytes_max).then(|| {
+            match start + entry.fields.len() <= bytes_max {
+                true => entry.write(&mut self.bytes),
+                false => entry.write_without_value(&mut self.bytes),
+            }
             start..self.bytes.len()
         });
         self.list.push(Item { outbox: (feed, slot), entry });
@@ -67,7 +65,7 @@ impl Pending {
         mut unit: Option<&mut Unit>,
         is_abroad: impl Fn(&[u8]) -> bool,
     ) {
-        let Pending { list, bytes, scratch: [entries, groups, piece] } = self;
+        let Pending { list, bytes, scratch: [entries, without_values, groups, piece] } = self;
         list.sort_by_key(|item| item.outbox);
         for items in list.chunk_by(|a, b| a.outbox == b.outbox) {
             let (feed, slot): (&ChangeFeed, _) = (&catalogue.feeds[items[0].outbox.0], items[0].outbox.1);
@@ -86,9 +84,14 @@ impl Pending {
                 .filter_map(|item| item.entry.clone())
                 .for_each(|at| entries.extend_from_slice(&bytes[at]));
             feed.change_outbox(slot, |outbox| {
-                let group = outbox.next_group(catalogue.version, now_ms.max(0) as u64, count, entries);
+                let mut group = outbox.next_group(catalogue.version, now_ms.max(0) as u64, count, entries);
+                let (waiting, share) = (feed.waiting_bytes(), catalogue.buffer_share(feed));
+                if waiting + entries.len() > value_bytes_of(share) {
+                    group.numbered().for_each(|(_, entry)| entry.write_without_value(without_values));
+                    group.entries = without_values;
+                }
                 group.write(groups);
-                if items.iter().any(|item| item.entry.is_none()) || !catalogue.has_room(feed, groups.len()) {
+                if items.iter().any(|item| item.entry.is_none()) || waiting + groups.len() > share {
                     feed.tally.count_loss(&feed.tally.lost, group.count, now_ms);
                     groups.clear();
                 }
@@ -99,7 +102,7 @@ impl Pending {
                     piece::push(unit, feed.id.db, piece);
                 }
             });
-            [&mut *entries, groups, piece].into_iter().for_each(reuse);
+            [&mut *entries, without_values, groups, piece].into_iter().for_each(reuse);
         }
         self.clear();
         feeds.wake_sender();

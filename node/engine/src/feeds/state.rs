@@ -74,12 +74,19 @@ impl Catalogue {
         self.feeds.iter().map(|feed| feed.memory_bytes()).sum()
     }
 
-    /// Whether a feed may take so many more bytes. Among several, none holds more than four times what stays free. So the one that holds
+    /// What a feed may hold in the buffer. Among several, none holds more than four times what stays free. So the one that holds
     /// most is refused first, and feeds that are stuck leave room for the others.
-    pub(super) fn has_room(&self, feed: &ChangeFeed, bytes: usize) -> bool {
-        let free = self.buffer_bytes.checked_sub(self.waiting_bytes() + bytes);
-        free.is_some_and(|free| self.definitions.len() == 1 || (feed.waiting_bytes() + bytes) / 4 <= free)
+    pub(super) fn buffer_share(&self, feed: &ChangeFeed) -> usize {
+        let of_others = self.waiting_bytes().saturating_sub(feed.waiting_bytes());
+        let left = self.buffer_bytes.saturating_sub(of_others);
+        if self.definitions.len() == 1 { left } else { left / 5 * 4 }
     }
+}
+
+/// Entries have values until they take this part of the memory of an outbox or a stream. Choice: the last quarter of the default buffer
+/// holds some 200,000 entries without values.
+pub(crate) fn value_bytes_of(bytes: usize) -> usize {
+    bytes / 4 * 3
 }
 
 impl Feeds {

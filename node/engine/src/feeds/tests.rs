@@ -43,6 +43,7 @@ impl Feed for Shard {
 struct Node {
     runner: Runner,
     shard: Arc<Shard>,
+    begun_ms: i64,
 }
 
 fn with_values(name: &str, value_bytes_max: usize) -> Definition {
@@ -55,7 +56,7 @@ impl Node {
         let (mut runner, shard) = (runner.storing_on(&storage::MemDisk::new()), Arc::<Shard>::default());
         shard.primary.define(definitions.to_vec(), buffer_bytes);
         runner.engine.feed = shard.clone();
-        Node { runner, shard }
+        Node { begun_ms: runner.now_ms, runner, shard }
     }
 
     fn plain() -> Node {
@@ -94,6 +95,7 @@ impl Node {
         let text = |word: &Value| String::from_utf8_lossy(word.as_bytes().unwrap()).into_owned();
         let field = |pair: &[Value]| match &*text(&pair[0]) {
             "db" | "slot" | "n" | "at" => None,
+            "expires" => Some(format!("expires=+{}", text(&pair[1]).parse::<i64>().unwrap() - self.begun_ms)),
             "event" | "key" | "type" | "value" => Some(text(&pair[1])),
             name => Some(format!("{name}={}", text(&pair[1]))),
         };
@@ -161,7 +163,7 @@ fn a_key_that_expires_or_is_evicted_brings_its_last_value() {
     let mut node = Node::plain();
     node.told("SET a 1 PX 10; HSET {a}b f 2; PEXPIRE {a}b 10; SET {a}c 3");
     node.runner.now_ms += 20;
-    assert_eq!(node.told("BF.ADD a 1"), "expired a string 1, bf.add a MBbloom-- omitted=type");
+    assert_eq!(node.told("BF.ADD a 1"), "expired a expires=+10 string 1, bf.add a MBbloom-- omitted=type");
     assert_eq!(node.runner.expire_cycle(), 1);
     node.runner.all(&["DEL a", "XADD feed 1 event spared"]);
     (node.runner.settings.maxmemory, node.runner.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
@@ -169,7 +171,12 @@ fn a_key_that_expires_or_is_evicted_brings_its_last_value() {
     node.runner.settings.maxmemory = 0;
     assert_eq!(
         node.entries(0),
-        ["spared", "expired {a}b hash .f=2", "del a MBbloom-- omitted=type", "evicted {a}c string 3"]
+        [
+            "spared",
+            "expired {a}b expires=+10 hash .f=2",
+            "del a MBbloom-- omitted=type",
+            "evicted {a}c string 3"
+        ]
     );
 }
 
@@ -182,9 +189,25 @@ fn a_key_that_is_replaced_after_its_time_has_expired_first() {
         node.runner.settings.notify_keyspace_events = notify::KEYEVENT | notify::EXPIRED;
         node.runner.now_ms += 20;
         let told = node.told(line);
-        assert!(told.starts_with("expired a string 1, ") && told.ends_with(" a string 2"), "{line}: {told}");
+        assert!(told.starts_with("expired a expires=+10 string 1, "), "{line}: {told}");
+        assert!(told.replace(" expires=+9020", "").ends_with(" a string 2"), "{line}: {told}");
         assert_eq!(node.runner.published(), ["__keyevent@0__:expired a"], "{line}");
     }
+}
+
+#[test]
+fn an_entry_has_the_expiry_time_of_a_key_that_has_one() {
+    let mut node =
+        Node::new(&[with_values("feed", 20), with_values("small", 1), with_values("bare", 0)], 1 << 20);
+    assert_eq!(
+        node.told("SET a 12 PX 50; PEXPIRE a 70; PERSIST a"),
+        "set a expires=+50 string 12, expire a expires=+50 string 12, expire a expires=+70 string 12, persist a string 12"
+    );
+    assert_eq!(
+        node.entries(1)[2..],
+        ["expire a expires=+70 string omitted=size", "persist a string omitted=size"]
+    );
+    assert_eq!(node.entries(2)[2..], ["expire a expires=+70", "persist a"]);
 }
 
 #[test]
@@ -246,6 +269,38 @@ fn a_stuck_feed_tells_its_loss_and_costs_the_others_nothing() {
     node.runner.run("DEL stuck");
     let entries = node.entries(1);
     assert_eq!(entries.last(), Some(&format!("gap lost={}", 101 - entries.len())));
+}
+
+/// What each run of entries has: a value, none, or a loss.
+fn kinds(entries: &[String]) -> Vec<&str> {
+    let kind =
+        |entry: &String| ["omitted", "gap"].into_iter().find(|word| entry.contains(word)).unwrap_or("value");
+    let mut kinds = Vec::from_iter(entries.iter().map(kind));
+    kinds.dedup();
+    kinds
+}
+
+#[test]
+fn a_full_buffer_omits_values_before_it_drops_entries() {
+    let mut node = Node::new(&[with_values("feed", 1000)], 10_000);
+    node.runner.all(&[&*format!("SET a {:x>1000}", 1); 100]);
+    let entries = node.entries(0);
+    assert_eq!(
+        (kinds(&entries), &*entries[7]),
+        (vec!["value", "omitted", "gap"], "set a string omitted=memory")
+    );
+}
+
+#[test]
+fn a_write_whose_values_are_larger_than_the_buffer_keeps_its_entries() {
+    let mut node = Node::new(&[with_values("feed", 1000)], 10_000);
+    let keys = Vec::from_iter((0..40).map(|number| format!("{{a}}{number}")));
+    let pairs = String::from_iter(keys.iter().map(|key| format!(" {key} {:x>1000}", 1)));
+    for line in [format!("MSET{pairs}"), format!("DEL {}", keys.join(" "))] {
+        node.runner.run(&line);
+        let entries = node.entries(0);
+        assert_eq!((entries.len(), kinds(&entries)), (40, vec!["omitted"]));
+    }
 }
 
 #[test]

@@ -1,21 +1,26 @@
-//! A key's value as the fields of an entry.
+//! A key's expiry time and value as the fields of an entry.
 
 use changes::push_field;
 use std::ops::Range;
 use storage::value::json::Json;
-use storage::{Collection, Kind, ValueRef};
+use storage::{Collection, Entry, Kind, ValueRef};
 
 /// Fields that were written into a buffer, for the feed that takes the largest values.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Copied {
     pub fields: Range<usize>,
+    /// Where `type` begins. A feed without values takes what stands before it.
+    pub type_at: usize,
     /// The type and the size of the value, if the fields hold it.
     pub value: Option<(Kind, usize)>,
 }
 
-/// Writes `type`, and the value or why it is omitted. The work is bounded by `bytes_max`, whatever the value's size.
-pub(super) fn copy(value: Option<ValueRef<'_>>, bytes_max: usize, now_ms: i64, out: &mut Vec<u8>) -> Copied {
-    let start = out.len();
+/// Writes `expires`, `type`, and the value or why it is omitted. The work is bounded by `bytes_max`, whatever the value's size.
+pub(super) fn copy(entry: Option<Entry<'_>>, bytes_max: usize, now_ms: i64, out: &mut Vec<u8>) -> Copied {
+    let (copied, value) = (copy_expiry(entry, out), entry.map(|entry| entry.value()));
+    if bytes_max == 0 {
+        return copied;
+    }
     push_field(out, b"", b"type", value.map_or("none", |value| value.kind().name()).as_bytes());
     let value = value.and_then(|value| match push_value(value, bytes_max, now_ms, out) {
         Ok(size) => Some((value.kind(), size)),
@@ -24,7 +29,22 @@ pub(super) fn copy(value: Option<ValueRef<'_>>, bytes_max: usize, now_ms: i64, o
             None
         }
     });
-    Copied { fields: start..out.len(), value }
+    Copied { fields: copied.fields.start..out.len(), value, ..copied }
+}
+
+/// As [`copy`], where there is no memory for the value.
+pub(super) fn copy_without_value(entry: Entry<'_>, out: &mut Vec<u8>) -> Copied {
+    let copied = copy_expiry(Some(entry), out);
+    out.extend(omitted(entry.kind(), "memory"));
+    Copied { fields: copied.fields.start..out.len(), ..copied }
+}
+
+fn copy_expiry(entry: Option<Entry<'_>>, out: &mut Vec<u8>) -> Copied {
+    let start = out.len();
+    if let Some(at_ms) = entry.and_then(|entry| entry.expire_ms()) {
+        push_field(out, b"", b"expires", itoa::Buffer::new().format(at_ms).as_bytes());
+    }
+    Copied { fields: start..out.len(), type_at: out.len(), value: None }
 }
 
 /// The fields of a value that an entry cannot have.

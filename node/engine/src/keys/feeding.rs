@@ -6,12 +6,12 @@ use crate::feeds::Feeds;
 use crate::feeds::notes::Values;
 use proto::Slot;
 use std::sync::atomic::Ordering;
-use storage::{KeyAhead, Keyspace, ValueRef};
+use storage::{Entry, KeyAhead, Keyspace};
 
 impl Values for (&Keyspace, &mut Locks<'_>) {
-    fn get(&mut self, db: u16, key: &[u8]) -> Option<ValueRef<'_>> {
+    fn get(&mut self, db: u16, key: &[u8]) -> Option<Entry<'_>> {
         let KeyAhead { slot, hash } = self.0.key_ahead(key);
-        self.1.guard(slot).db(db).get(key, hash).map(|entry| entry.value())
+        self.1.guard(slot).db(db).get(key, hash)
     }
 }
 

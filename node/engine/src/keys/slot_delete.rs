@@ -9,7 +9,7 @@ use crate::feeds::Feeds;
 use crate::feeds::notes::{Notes, Values};
 use crate::settings::notify;
 use proto::Slot;
-use storage::{SlotGuard, Value, ValueRef};
+use storage::{Entry, SlotGuard, Value};
 
 /// Keys that were deleted, with their values. Large ones take long to free.
 pub type Taken = Vec<(Vec<u8>, Value)>;
@@ -119,8 +119,8 @@ pub fn take_migrated(
 }
 
 impl Values for (&Engine, &SlotGuard<'_>) {
-    fn get(&mut self, db: u16, key: &[u8]) -> Option<ValueRef<'_>> {
-        self.1.db(db).get(key, self.0.keyspace.hash(key)).map(|entry| entry.value())
+    fn get(&mut self, db: u16, key: &[u8]) -> Option<Entry<'_>> {
+        self.1.db(db).get(key, self.0.keyspace.hash(key))
     }
 }
 
