@@ -22,6 +22,8 @@ pub struct ChangeFeed {
     left_abroad: BySlot<bool>,
     /// In all outboxes.
     bytes: AtomicUsize,
+    /// Since when expiry has found it behind with its delivery. 0: it is not.
+    pub(super) behind_since_ms: AtomicI64,
     pub tally: Tally,
 }
 
@@ -85,6 +87,7 @@ impl ChangeFeed {
             left_abroad: BySlot::new(),
             waiting: (0..Slot::COUNT / CHUNK_SLOTS).map(|_| AtomicU64::new(0)).collect(),
             bytes: AtomicUsize::new(0),
+            behind_since_ms: AtomicI64::new(0),
             tally: Tally::default(),
         }
     }

@@ -7,6 +7,7 @@
 //! Invariant: an outbox gets entries only while its slot is locked, and stays locked until their unit is in the replication stream.
 
 mod definition;
+pub(crate) mod expiry;
 mod feed;
 pub(crate) mod notes;
 mod pending;

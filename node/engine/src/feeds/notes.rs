@@ -81,7 +81,11 @@ fn class_of(kind: Option<Kind>) -> u32 {
 }
 
 /// Those of a set of feeds that take one of these classes, each with its place.
-fn taking(catalogue: &Catalogue, set: u16, classes: u32) -> impl Iterator<Item = (usize, &Definition)> {
+pub(super) fn taking(
+    catalogue: &Catalogue,
+    set: u16,
+    classes: u32,
+) -> impl Iterator<Item = (usize, &Definition)> {
     let all = catalogue.definitions.iter().enumerate();
     all.filter(move |(index, definition)| set & 1 << index != 0 && definition.classes & classes != 0)
 }
@@ -101,6 +105,11 @@ impl Notes {
     #[inline]
     pub fn count(&self) -> usize {
         self.list.len()
+    }
+
+    /// Of the keys and values in these notes.
+    pub(super) fn bytes(&self) -> usize {
+        self.keys.len() + self.values.len()
     }
 
     #[inline(always)]

@@ -303,6 +303,40 @@ fn a_write_whose_values_are_larger_than_the_buffer_keeps_its_entries() {
     }
 }
 
+/// 200 keys of 1 kB that have expired, with a buffer for a tenth of them.
+fn before_mass_expiry(prefix: &str) -> Node {
+    let mut node = Node::new(&[Definition { classes: notify::EXPIRED, ..with_values("feed", 1000) }], 20_000);
+    (0..200).for_each(|number| _ = node.runner.run(&format!("SET {prefix}{number} {number:x>1000} PX 10")));
+    node.runner.now_ms += 20;
+    node
+}
+
+#[test]
+fn a_mass_expiry_waits_for_the_delivery_of_its_entries() {
+    for prefix in ["apart", "{together}"] {
+        let (mut node, mut entries) = (before_mass_expiry(prefix), Vec::new());
+        while node.runner.expire_cycle() > 0 {
+            node.runner.now_ms += 10_000;
+            assert_eq!(node.runner.expire_cycle(), 0);
+            entries.extend(node.entries(0));
+        }
+        assert_eq!((entries.len(), kinds(&entries)), (200, vec!["value"]), "{prefix}");
+    }
+}
+
+#[test]
+fn expiry_waits_neither_for_ever_nor_when_writes_need_the_memory() {
+    let changes: [fn(&mut Runner); 2] =
+        [|runner| runner.now_ms += 30_000, |runner| runner.settings.maxmemory = 1];
+    for change in changes {
+        let mut node = before_mass_expiry("key");
+        let removed = node.runner.expire_cycle();
+        assert_eq!((removed < 10, node.runner.expire_cycle()), (true, 0));
+        change(&mut node.runner);
+        assert_eq!(node.runner.expire_cycle(), 200 - removed);
+    }
+}
+
 #[test]
 fn a_transaction_that_is_larger_than_the_buffer_is_lost_whole() {
     let mut node = Node::new(&[with_values("feed", 20)], 1000);

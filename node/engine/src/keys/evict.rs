@@ -58,6 +58,22 @@ pub fn is_over(context: &ExecContext) -> bool {
     }
 }
 
+/// Whether eviction or flash can make room for writes.
+pub(crate) fn can_make_room(context: &ExecContext) -> bool {
+    context.status.is_room_coming || is_cache(context) && dbs_with_victims(context).1 > 0
+}
+
+/// Memory is nearly full, and no key can go for new ones.
+pub(super) fn is_refusal_near(context: &ExecContext) -> bool {
+    let limit = context.settings.maxmemory;
+    limit > 0 && bytes_beside_feeds(context) > limit - limit / OVERDRAFT_DIVISOR && !can_make_room(context)
+}
+
+/// What counts for the limit.
+pub(crate) fn bytes_beside_feeds(context: &ExecContext) -> u64 {
+    bytes_with(context, context.engine.search.room().held)
+}
+
 fn is_cache(context: &ExecContext) -> bool {
     context.settings.maxmemory_policy != EvictionPolicy::NoEviction && !context.status.is_room_coming
 }

@@ -4,12 +4,15 @@
 //!
 //! On replicas expired keys are hidden, and removed only when their primary says so: all copies stay equal. One lock covers at most 256
 //! table segments or 512 hash fields of this work.
+//!
+//! A cycle stops at a key whose change feed is behind, unless writes need the memory.
 
-use super::{FIELDS_MAX, Keys, may_remove_from};
+use super::{FIELDS_MAX, Keys, evict, may_remove_from};
 use crate::ExecContext;
 use crate::execute::conclude::conclude_removal;
 use crate::execute::locks::Locks;
 use crate::execute::propagate::Cause;
+use crate::feeds::expiry::ExpiryPace;
 use proto::Slot;
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -44,13 +47,16 @@ pub fn cycle(
     let middle = (begin + cursor.slot).min(end);
     let keyspace = &context.engine.keyspace;
     let (dbs, now_ms) = (with_expiries(keyspace), context.now.wall.0);
+    let feeds = context.engine.feed.slot_state().feeds.filter(|feeds| feeds.is_on());
+    let pace =
+        feeds.map(|feeds| ExpiryPace::begin(feeds, now_ms)).filter(|_| !evict::is_refusal_near(context));
     let (mut removed, mut at) = (0, (cursor.db, cursor.segment));
     for part in [middle..end, begin..middle] {
         let mut from = part.start;
         while let Some(slot) = first_due(keyspace, &dbs, from..part.end, now_ms) {
             let is_resumed = slot.index() == middle;
             let (at_, left) = (if is_resumed { at } else { (0, 0) }, keys_max - removed);
-            let (count, rest) = expire_slot(context, slot, &dbs, at_, left);
+            let (count, rest) = expire_slot(context, slot, &dbs, at_, left, pace.as_ref());
             at = (0, 0);
             removed += count;
             from = slot.index() + 1;
@@ -87,20 +93,24 @@ fn first_due(keyspace: &Keyspace, dbs: &[u16], slots: Range<usize>, now_ms: i64)
 }
 
 /// Removes the expired keys of a slot in `dbs`, from a database and place in it on. Returns their number, and where to go on if
-/// the slot has too many keys for one call, or more have expired than are wanted.
+/// the slot has too many keys for one call, more have expired than are wanted, or a change feed is behind.
 fn expire_slot(
     context: &mut ExecContext,
     slot: Slot,
     dbs: &[u16],
     (db, segment): (u16, u64),
     keys_max: usize,
+    pace: Option<&ExpiryPace>,
 ) -> (usize, Option<(u16, u64)>) {
     let (mut removed, mut turns) = (0, 0);
     for &next in dbs.iter().filter(|next| **next >= db) {
         let mut at = if next == db { segment } else { 0 };
         loop {
-            let Some(part) = expire_part(context, slot, next, at) else { return (removed, None) };
+            let Some(part) = expire_part(context, slot, next, at, pace) else { return (removed, None) };
             removed += part.removed;
+            if part.must_wait {
+                return (removed, Some((next, at)));
+            }
             if !part.has_more {
                 at = part.next;
                 if at == 0 {
@@ -117,16 +127,25 @@ fn expire_slot(
 }
 
 /// What was done under one lock.
+#[derive(Default)]
 struct Part {
     removed: usize,
     /// Where to go on; 0: nowhere.
     next: u64,
-    /// A hash has further fields whose time has come: this place is to be visited again.
+    /// Further keys or fields have expired: this place is to be visited again.
     has_more: bool,
+    /// The same, but in a later cycle.
+    must_wait: bool,
 }
 
 /// `None`: another thread holds the slot, or its keys have to stay.
-fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> Option<Part> {
+fn expire_part(
+    context: &mut ExecContext,
+    slot: Slot,
+    db: u16,
+    segment: u64,
+    pace: Option<&ExpiryPace>,
+) -> Option<Part> {
     let keyspace = &*context.engine.keyspace;
     let now_ms = context.now.wall.0;
     let mut locks = Locks::take(keyspace, &[slot]).ok()?;
@@ -137,18 +156,23 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
     }
     let read = locks.guard(slot).db(db);
     if read.next_expiry() > now_ms {
-        return Some(Part { removed: 0, next: 0, has_more: false });
+        return Some(Part::default());
     }
     let mut due: Vec<(Vec<u8>, Due)> = Vec::new();
     let next =
         read.collect_due(now_ms, segment, SEGMENTS_MAX, &mut |key, what| due.push((key.to_vec(), what)));
     due.retain(|(key, _)| !super::is_abroad(context.engine, context.settings, key));
     if due.is_empty() {
-        return Some(Part { removed: 0, next, has_more: false });
+        return Some(Part { next, ..Part::default() });
     }
     let mut keys = Keys::new(context, locks, db);
-    let (mut removed, mut has_more) = (0, false);
+    let (mut removed, mut has_more, mut must_wait) = (0, false, false);
     for (key, what) in &due {
+        must_wait = pace.is_some_and(|pace| pace.must_wait(db, key, what));
+        if must_wait || pace.is_some_and(|pace| pace.is_step_full(&keys.effects.feed_notes)) {
+            has_more = true;
+            break;
+        }
         removed += match what {
             Due::Key => {
                 keys.expire(key);
@@ -162,5 +186,5 @@ fn expire_part(context: &mut ExecContext, slot: Slot, db: u16, segment: u64) -> 
         };
     }
     conclude_removal(context, &mut keys, slot, Cause::Expiry);
-    Some(Part { removed, next, has_more })
+    Some(Part { removed, next, has_more, must_wait })
 }
