@@ -144,6 +144,35 @@ fn a_redis_replica_has_the_stream() {
 }
 
 #[test]
+fn a_replica_has_the_gap_of_a_group_that_is_away() {
+    let args = ["--change-feeds", "stream s values 9 maxlen 2", "--repl-diskless-sync-delay", "0"];
+    let (primary, replica) = (Server::shoal(&args), Server::shoal(&args));
+    replica.replicate(&primary);
+    replica.catch_up(&primary);
+    primary.run("XGROUP CREATE s away 0 MKSTREAM");
+    for count in 1..=9 {
+        primary.run("INCR a");
+        eventually("it is delivered", || {
+            entries(&mut primary.client(), "s", 1, "n").contains(&count.to_string())
+        });
+    }
+    replica.catch_up(&primary);
+    assert_eq!(entries(&mut replica.client(), "s", 3, "event group n"), ["gap away", "incrby 8", "incrby 9"]);
+}
+
+#[test]
+fn a_stream_gives_its_memory_to_keys_that_it_does_not_cover() {
+    let server = Server::shoal(&["--maxmemory", "48mb", "--change-feeds", "stream s match a values 1mb"]);
+    let (mut client, value) = (server.client(), "x".repeat(100_000));
+    client.ok("XGROUP CREATE s away 0 MKSTREAM");
+    (0..200).for_each(|_| _ = client.ok(&format!("SET a {value}")));
+    eventually("all are delivered", || client.run("XLEN s") == "200");
+    (0..350).for_each(|number| _ = client.ok(&format!("SET other{number} {value}")));
+    eventually("it is trimmed", || client.run("MEMORY USAGE s SAMPLES 0").parse::<u64>().unwrap() < 12 << 20);
+    assert!(entries(&mut client, "s", 1, "event group").contains(&"gap away".into()));
+}
+
+#[test]
 fn a_removed_feed_delivers_what_waits_and_begins_anew() {
     let server = Server::shoal(&["--change-feeds", "stream s values 9"]);
     let mut client = server.client();
@@ -155,7 +184,7 @@ fn a_removed_feed_delivers_what_waits_and_begins_anew() {
     eventually("it is forgotten", || server.log().contains("The change feed 's' has ended"));
     assert_eq!(set_feeds(&mut client, "stream s values 9"), "OK");
     client.ok("INCR a");
-    assert_eq!(entries(&mut client, "s", 2, "n value"), ["1 1", "1 3"]);
+    assert_eq!(entries(&mut client, "s", 3, "n value lost"), ["1 1", "-1", "1 3"]);
 }
 
 #[test]
@@ -264,6 +293,20 @@ fn a_restore_of_one_shard_makes_no_stream_of_its_waiting_entries() {
 }
 
 #[test]
+fn a_stream_that_is_restored_without_its_feed_gets_a_gap_at_once() {
+    let (source, target) = (Server::shoal(&["--change-feeds", "stream s"]), Server::shoal(&[]));
+    source.run("INCR a");
+    entries(&mut source.client(), "s", 1, "n");
+    source.run("SAVE");
+    let (files, address) = (source.dir.to_str().unwrap(), format!("127.0.0.1:{}", target.port));
+    cli::succeeds(cli::cluster(&[], &["restore", files, &address]));
+    assert_eq!(set_feeds(&mut target.client(), "stream s"), "OK");
+    assert_eq!(entries(&mut target.client(), "s", 2, "event slot lost")[1], "gap -1 -1");
+    target.run("INCR a");
+    assert_eq!(entries(&mut target.client(), "s", 3, "event n"), ["incrby 1", "gap", "incrby 1"]);
+}
+
+#[test]
 fn a_shard_that_has_lost_its_data_begins_behind_a_gap() {
     let mut nodes = cluster(Cluster::new().shards(2).witnesses(1), "stream s values 9");
     (0..2).for_each(|_| nodes[1].insist("INCR a"));
@@ -295,8 +338,9 @@ fn the_home_region_tells_of_the_writes_of_all_regions_once() {
     assert_eq!(entries(&mut us.client(), "s", 3, "n event .f .g"), ["1 hset 1", "2 hset 1 2", "3 del 1 2"]);
     waits_for_state(&us, "state=other-region");
     regions::tool(&eu, &["set", "region-home", "s us"]);
+    assert_eq!(entries(&mut eu.client(), "s", 4, "event slot lost")[3..], ["gap -1 -1"]);
     us.client().ok("SET h 1");
-    assert_eq!(entries(&mut eu.client(), "s", 5, "event lost")[3..], ["gap -1", "set"]);
+    assert_eq!(entries(&mut eu.client(), "s", 5, "event")[3..], ["gap", "set"]);
 }
 
 #[test]

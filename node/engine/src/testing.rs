@@ -361,6 +361,11 @@ impl Runner {
     pub fn make_room(&mut self) -> Result<(), crate::Error> {
         crate::keys::evict::make_room(&mut self.exec_context(None))
     }
+    /// As the sender of change feeds does. Returns how many streams need a batch.
+    #[cfg(test)]
+    pub(crate) fn look_at_streams(&mut self) -> usize {
+        crate::feeds::look_at_streams(&mut self.exec_context(None)).len()
+    }
     /// Evicts as a node does whose `cold-dir` is full.
     pub fn make_room_on_flash(&mut self, bytes: u64) -> bool {
         crate::keys::evict::make_room_on_flash(&mut self.exec_context(None), bytes)

@@ -1,10 +1,11 @@
-//! Runs CHANGES APPLY for a stream of this node, without a connection.
+//! Looks at the streams of this node and runs CHANGES APPLY for them, without a connection.
 
 use super::round::Verdict;
 use crate::env::Env;
 use crate::shared::batch_state::BatchState;
 use crate::shared::{Shared, Thread};
 use crate::worker::host::CronHost;
+use engine::feeds::{ChangeFeed, look_at_streams};
 use engine::{Args, Local, Outcome, Session};
 use proto::resp::Reply;
 use std::sync::Arc;
@@ -20,6 +21,18 @@ impl LocalClient {
         // Other keys of the stream's slot can be written meanwhile.
         local.reserves_keys = true;
         LocalClient { local, session: Session::new(0) }
+    }
+
+    /// See [`look_at_streams`].
+    pub fn look<E: Env>(&mut self, shared: &Arc<Shared<E>>) -> Vec<(Arc<ChangeFeed>, u16)> {
+        let (mut host, stats) =
+            (CronHost { shared, inbox: &shared.inboxes[0] }, shared.stats_of(Thread::Changes));
+        BatchState::with(shared, |state| match state.status.is_loading {
+            true => Vec::new(),
+            false => {
+                look_at_streams(&mut state.exec_context(shared, stats, &mut self.local, &mut host, None))
+            }
+        })
     }
 
     /// Under the global lock.

@@ -1,5 +1,5 @@
 //! Change feeds: a primary empties the outboxes of its slots into the feeds' streams. The crate `changes` has the formats,
-//! `engine::feeds` fills the outboxes, and `docs/protocol.md` has the rules C1 to C6.
+//! `engine::feeds` fills the outboxes, and `docs/protocol.md` has the rules C1 to C8.
 //!
 //! It runs on a thread of its own, once there is a feed. `sender.rs` makes batches, `round.rs` delivers them to one node, and `removed.rs`
 //! drops what is left of removed feeds.

@@ -7,7 +7,7 @@ use crate::env::task::spawn_local;
 use crate::peer::{self, Connection, LinkEnd, Target};
 use crate::replica::survive::{Copies, Instant, is_serving, survive};
 use crate::shared::Shared;
-use changes::Piece;
+use changes::{Batch, Piece};
 use engine::feeds::ChangeFeed;
 use proto::resp::{Value, encode_command};
 use proto::{ClusterView, NodeId, Slot};
@@ -104,6 +104,19 @@ impl<E: Env> Couriers<E> {
 
     pub fn is_busy(&self, owner: Owner) -> bool {
         self.busy.borrow().contains(&owner)
+    }
+
+    /// Gives an empty batch to each stream of this node that has to be trimmed, or lacks a gap. What fails is found again.
+    pub fn look_at_streams(&self) {
+        let (shared, mut gate) = (&self.shared, self.gate.borrow_mut());
+        let due = gate.enter_soon().map(|_inside| self.local.borrow_mut().look(shared)).unwrap_or_default();
+        drop(gate);
+        for (feed, part) in due {
+            let load = Load { batch: Batch::head(&feed.id, part), feed, part, ends: Vec::new() };
+            if owner_of(shared.view.load().as_deref(), load.stream().1) == Some(Owner::ThisNode) {
+                self.apply_here(&load, Instant { term: shared.released().term, end: shared.feed.end() });
+            }
+        }
     }
 
     /// `instant`: the replication stream had the writes of all these entries by then.

@@ -20,6 +20,8 @@ use tokio::time::{sleep, timeout};
 const PACE: Duration = Duration::from_millis(2);
 /// Between two looks without news: a role or a slot may have come, or a pause have ended.
 const LOOK: Duration = Duration::from_millis(100);
+/// Between two looks at the sizes of the streams, at least, unless a write wants their room.
+const STREAMS_LOOK: Duration = Duration::from_millis(20);
 /// The shards of a cluster are flushed one by one. The flush of the stream's shard would delete the `flush` entries of those before it.
 const AFTER_FLUSH: Duration = Duration::from_secs(1);
 /// Of one batch. Choice: some milliseconds at the receiver.
@@ -39,8 +41,14 @@ pub(super) async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let (state, couriers) = (&shared.changes, Rc::new(Couriers::new(&shared)));
     let mut sender = Sender { shared: shared.clone(), couriers, paused_until: Mono(0), was_hindered: false };
     let (mut gate, mut removed) = (shared.engine.keyspace.gate().register(), Removed::default());
+    let mut next_look = Mono(0);
     while !state.is_stopped.load(Ordering::Relaxed) {
         state.feeds.await_news();
+        let (now, is_room_wanted) = (shared.env.now().mono, state.feeds.is_room_wanted());
+        if state.feeds.is_on() && (is_room_wanted || now >= next_look) {
+            sender.couriers.look_at_streams();
+            next_look = now + STREAMS_LOOK;
+        }
         let has_begun = sender.begin_rounds(&mut gate);
         removed.look(&shared).await;
         if sender.was_hindered {
@@ -48,7 +56,7 @@ pub(super) async fn run<E: Env>(shared: Arc<Shared<E>>) {
         } else if !state.feeds.is_any() {
             state.news.notified().await;
         } else {
-            if has_begun || state.feeds.catalogue().waiting_bytes() > 0 {
+            if has_begun || is_room_wanted || state.feeds.catalogue().waiting_bytes() > 0 {
                 sleep(PACE).await;
             }
             _ = timeout(shared.env.until_next(LOOK), state.news.notified()).await;

@@ -41,7 +41,7 @@ impl ChangesState {
     pub fn new(lacks_rule: impl Fn(&str) -> bool) -> ChangesState {
         let news = Arc::new(Notify::new());
         let (bell, lacked) =
-            (news.clone(), ["C1", "C2", "C4", "C6"].into_iter().find(|rule| lacks_rule(rule)));
+            (news.clone(), ["C1", "C2", "C4", "C6", "C7"].into_iter().find(|rule| lacks_rule(rule)));
         let feeds = Arc::new(Feeds::new(move || bell.notify_one(), lacked));
         ChangesState { feeds, news, deliveries: Mutex::default(), is_stopped: false.into() }
     }

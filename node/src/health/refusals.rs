@@ -125,5 +125,6 @@ fn is_full<E: Env>(shared: &Shared<E>) -> bool {
     let (limit, keyspace) = (shared.settings().engine.maxmemory, &shared.engine.keyspace);
     let may_make_room = usage::may_evict(shared) || shared.cold.makes_room(shared.env.now().mono);
     let lost = shared.room.lost.load(Relaxed);
-    limit > 0 && !may_make_room && keyspace.used_bytes() + usage::counted(shared) + lost > limit
+    let used = keyspace.used_bytes().saturating_sub(shared.changes.feeds.stream_bytes());
+    limit > 0 && !may_make_room && used + usage::counted(shared) + lost > limit
 }

@@ -1,4 +1,4 @@
-//! Change feeds: their formats, and the rules by which each entry reaches its stream once. `docs/protocol.md` has the rules C1 to C6.
+//! Change feeds: their formats, and the rules by which each entry reaches its stream once. `docs/protocol.md` has the rules C1 to C8.
 //!
 //! Each slot has an *outbox* for each feed. The entries that one write adds to it are a *group*. A *section* is a part of an outbox, and a
 //! *batch* has the sections for one stream. The stream's slot keeps a *position* for each source slot.

@@ -137,7 +137,8 @@ fn admit_while_restoring(
 ) -> Result<(), Error> {
     if !context.engine.feed.is_restoring()
         || !closed::awaits_restore(&context.status, context.cluster)
-        || spec.has(flag::ADMIN)
+        // The restored stream would replace the entries of a change feed.
+        || spec.has(flag::ADMIN) && spec.full_name != "changes|apply"
         || session.importing.is_some()
     {
         return Ok(());

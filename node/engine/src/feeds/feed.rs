@@ -1,10 +1,12 @@
 //! What a node holds of one feed: the outboxes of its slots, the positions of its streams, and counters.
 
+use super::trim::Gaps;
 use changes::{FeedId, Outbox, Position};
 use proto::{Slot, lock};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize};
 use std::sync::{Mutex, OnceLock};
+use storage::Stream;
 
 /// Memory is taken for so many slots at a time.
 const CHUNK_SLOTS: usize = u64::BITS as usize;
@@ -18,13 +20,25 @@ pub struct ChangeFeed {
     positions: BySlot<Position>,
     /// A bit for each outbox that has something to send.
     waiting: Box<[AtomicU64]>,
-    /// The slot's last change was left to the stream's home region.
-    left_abroad: BySlot<bool>,
+    /// By part.
+    stream_states: Box<[StreamState]>,
     /// In all outboxes.
     bytes: AtomicUsize,
     /// Since when expiry has found it behind with its delivery. 0: it is not.
     pub(super) behind_since_ms: AtomicI64,
     pub tally: Tally,
+}
+
+/// What this process knows of one stream. None of it is replicated: without it a consumer gets at most one gap more.
+#[derive(Default)]
+pub(crate) struct StreamState {
+    /// Of its entries. 0: it is not at this node, or cannot be trimmed here.
+    pub bytes: AtomicUsize,
+    /// This node has had changes that have no entries, and owes the stream a gap.
+    pub is_interrupted: AtomicBool,
+    /// Its next entries follow those that it has, or a gap stands between them.
+    pub is_continued: AtomicBool,
+    pub gaps: Mutex<Gaps>,
 }
 
 /// Counters of this process.
@@ -81,10 +95,10 @@ impl ChangeFeed {
         let with_slot = |key: Vec<u8>| (key.clone(), Slot::of_key(&key));
         ChangeFeed {
             streams: (0..id.parts).map(|part| with_slot(id.stream(part))).collect(),
+            stream_states: (0..id.parts).map(|_| StreamState::default()).collect(),
             id,
             outboxes: BySlot::new(),
             positions: BySlot::new(),
-            left_abroad: BySlot::new(),
             waiting: (0..Slot::COUNT / CHUNK_SLOTS).map(|_| AtomicU64::new(0)).collect(),
             bytes: AtomicUsize::new(0),
             behind_since_ms: AtomicI64::new(0),
@@ -130,13 +144,38 @@ impl ChangeFeed {
         }
     }
 
-    /// Notes whether a change of a locked slot is left to another region. Returns whether the one before was.
-    pub(super) fn replace_left_abroad(&self, slot: Slot, is_left: bool) -> bool {
-        let was_left = self.left_abroad.read(slot, |is_left| *is_left);
-        if was_left != is_left {
-            self.left_abroad.change(slot, |own| *own = is_left);
+    pub(crate) fn stream_state(&self, part: u16) -> &StreamState {
+        &self.stream_states[usize::from(part)]
+    }
+
+    pub(super) fn stream_sizes(&self) -> impl Iterator<Item = usize> {
+        self.stream_states.iter().map(|state| state.bytes.load(Relaxed))
+    }
+
+    /// Keys change here without entries for this stream. It gets a gap when this node runs the feed again, and needs no other.
+    pub(super) fn interrupt(&self, part: u16) {
+        let state = self.stream_state(part);
+        if !state.is_interrupted.load(Relaxed) {
+            state.is_interrupted.store(true, Relaxed);
+            state.is_continued.store(true, Relaxed);
         }
-        was_left
+    }
+
+    /// Whether the caller has to add that gap.
+    pub(super) fn take_interruption(&self, part: u16) -> bool {
+        let is_interrupted = &self.stream_state(part).is_interrupted;
+        is_interrupted.load(Relaxed) && is_interrupted.swap(false, Relaxed)
+    }
+
+    /// Whether a locked stream has had entries of which the feed has no positions, as after a restore.
+    pub(crate) fn lacks_gap(&self, part: u16, stream: &Stream) -> bool {
+        let is_continued = &self.stream_state(part).is_continued;
+        if is_continued.load(Relaxed) || stream.log.entries_added == 0 {
+            return false;
+        }
+        let has_positions = self.id.slots_of(part).any(|slot| self.position(slot).number > 0);
+        is_continued.fetch_or(has_positions, Relaxed);
+        !has_positions
     }
 
     pub(crate) fn position(&self, source: Slot) -> Position {
@@ -175,6 +214,6 @@ impl ChangeFeed {
 
     /// With its tables.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.waiting_bytes() + self.outboxes.bytes() + self.positions.bytes() + self.left_abroad.bytes()
+        self.waiting_bytes() + self.outboxes.bytes() + self.positions.bytes()
     }
 }

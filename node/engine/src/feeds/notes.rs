@@ -8,7 +8,7 @@ use super::state::{Catalogue, Feeds};
 use super::value::{self, Copied};
 use crate::settings::notify;
 use crate::{Engine, Unit};
-use changes::Entry;
+use changes::{Entry, FeedId};
 use proto::Slot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -203,6 +203,14 @@ impl Notes {
     /// The keys of a slot change in ways that have no entries.
     pub fn note_gap(&mut self, feeds: &Feeds, db: u16, slot: Slot) {
         self.add_for_slot(feeds, db, slot, u32::MAX, Entry::UNKNOWN_GAP);
+    }
+
+    /// One feed has missed changes in any slot of the stream that gets the entries of this one.
+    pub(super) fn note_stream_gap(&mut self, feeds: &Feeds, id: &FeedId, slot: Slot) {
+        self.renew(feeds);
+        if let Some(index) = self.catalogue.definitions.iter().position(|own| own.id == *id) {
+            self.pending.add(&self.catalogue, index, slot, Entry::STREAM_GAP);
+        }
     }
 
     fn add_for_slot(&mut self, feeds: &Feeds, db: u16, slot: Slot, classes: u32, entry: Entry<'_>) {

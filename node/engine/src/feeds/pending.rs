@@ -69,16 +69,16 @@ impl Pending {
         list.sort_by_key(|item| item.outbox);
         for items in list.chunk_by(|a, b| a.outbox == b.outbox) {
             let (feed, slot): (&ChangeFeed, _) = (&catalogue.feeds[items[0].outbox.0], items[0].outbox.1);
-            let is_left = is_abroad(feed.stream_for(slot));
-            let was_left = feed.replace_left_abroad(slot, is_left);
-            if is_left {
+            let part = feed.id.part_of(slot);
+            if is_abroad(feed.stream_for(slot)) {
+                feed.interrupt(part);
                 continue;
             }
-            // The home has changed, and the former one may not have told of all.
-            if was_left {
-                Entry::UNKNOWN_GAP.write(entries);
+            let was_interrupted = feed.take_interruption(part);
+            if was_interrupted {
+                Entry::STREAM_GAP.write(entries);
             }
-            let count = items.len() as u64 + u64::from(was_left);
+            let count = items.len() as u64 + u64::from(was_interrupted);
             items
                 .iter()
                 .filter_map(|item| item.entry.clone())

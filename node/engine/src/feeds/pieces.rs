@@ -56,7 +56,11 @@ impl Feeds {
 
     fn apply(&self, feed: &ChangeFeed, piece: &Piece<'_>) {
         match piece {
-            Piece::Added(section) => feed.change_outbox(section.slot, |outbox| outbox.add(section)),
+            Piece::Added(section) => {
+                // The primary runs the feed, so it has told of the interruption.
+                feed.take_interruption(feed.id.part_of(section.slot));
+                feed.change_outbox(section.slot, |outbox| outbox.add(section));
+            }
             Piece::Delivered(all) => {
                 for (slot, number) in all {
                     feed.change_outbox(*slot, |outbox| outbox.remove_up_to(*number));

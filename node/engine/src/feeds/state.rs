@@ -1,11 +1,12 @@
 //! What all threads of a node know of change feeds.
 
+use super::budget::{Budget, Limits};
 use super::definition::{Definition, FEEDS_MAX};
 use super::feed::ChangeFeed;
 use crate::settings::notify;
 use changes::{FeedId, Version};
 use proto::lock;
-use std::sync::atomic::Ordering::{Acquire, Release, SeqCst};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex};
 
@@ -23,6 +24,10 @@ pub struct Feeds {
     is_awaited: AtomicBool,
     /// A database was emptied since the sender has last looked.
     pub has_flushed: AtomicBool,
+    /// A write has taken the room of the streams since then.
+    pub(super) is_room_wanted: AtomicBool,
+    /// `None`: memory sets the streams no limit.
+    budget: Mutex<Option<Budget>>,
     lacked_rule: Option<&'static str>,
 }
 
@@ -72,6 +77,11 @@ impl Catalogue {
 
     pub fn memory_bytes(&self) -> usize {
         self.feeds.iter().map(|feed| feed.memory_bytes()).sum()
+    }
+
+    /// The bytes of each stream of the feeds that are defined.
+    pub(super) fn stream_sizes(&self) -> impl Iterator<Item = usize> {
+        self.defined().iter().flat_map(|feed| feed.stream_sizes())
     }
 
     /// What a feed may hold in the buffer. Among several, none holds more than four times what stays free. So the one that holds
@@ -186,6 +196,43 @@ impl Feeds {
             self.wake_sender();
         }
         result
+    }
+
+    /// What the streams take at this node. They give way to writes.
+    #[doc(hidden)]
+    pub fn stream_bytes(&self) -> u64 {
+        if self.is_on() { lock(&self.catalogue).stream_sizes().sum::<usize>() as u64 } else { 0 }
+    }
+
+    pub(super) fn set_budget(&self, budget: Option<Budget>) {
+        *lock(&self.budget) = budget;
+    }
+
+    /// Of a stream beside others that take `other_bytes`.
+    pub(crate) fn limits(&self, other_bytes: usize, maxlen: usize) -> Limits {
+        Limits::of(*lock(&self.budget), other_bytes, maxlen)
+    }
+
+    /// Has the sender trim the streams at once.
+    pub(crate) fn want_room(&self) {
+        if !self.is_room_wanted.swap(true, Relaxed) {
+            self.wake_sender();
+        }
+    }
+
+    /// Whether a write has taken the room of the streams since the sender's last look at them.
+    #[doc(hidden)]
+    pub fn is_room_wanted(&self) -> bool {
+        self.is_room_wanted.load(Relaxed)
+    }
+
+    /// The keys of this node have changed without entries, as in a restore. Each stream gets one gap for all its slots.
+    #[doc(hidden)]
+    pub fn interrupt(&self) {
+        for feed in self.catalogue().defined() {
+            (0..feed.id.parts).for_each(|part| feed.interrupt(part));
+        }
+        self.wake_sender();
     }
 
     /// The sender is about to look at the outboxes. It is woken once for what changes from now on.

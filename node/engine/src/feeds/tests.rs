@@ -92,8 +92,30 @@ impl Node {
         let name = self.shard.primary.catalogue().feeds[index].id.name.clone();
         let (all, _) = decode(&self.runner.answer(&[b"XRANGE", &name, b"-", b"+"]).1).unwrap().unwrap();
         self.runner.run_args(&[b"DEL", &name]);
+        self.shown(&all)
+    }
+
+    /// The next entries of a group of `feed`, which count as acknowledged.
+    fn read(&mut self, group: &str, count: usize) -> Vec<String> {
+        let line = format!("XREADGROUP GROUP {group} me COUNT {count} NOACK STREAMS feed >");
+        let (reply, _) = decode(self.runner.run(&line).as_bytes()).unwrap().unwrap();
+        reply.as_list().map_or(Vec::new(), |streams| self.shown(&streams[0].as_list().unwrap()[1]))
+    }
+
+    /// Writes, and does what the sender does after that.
+    fn write(&mut self, line: &str, times: usize) {
+        for _ in 0..times {
+            let reply = self.runner.run(line);
+            assert!(!reply.starts_with('-'), "{reply}");
+        }
+        self.runner.look_at_streams();
+        assert_eq!(self.deliver(0), "+OK\r\n");
+    }
+
+    fn shown(&self, all: &Value) -> Vec<String> {
         let text = |word: &Value| String::from_utf8_lossy(word.as_bytes().unwrap()).into_owned();
         let field = |pair: &[Value]| match &*text(&pair[0]) {
+            "slot" if text(&pair[1]) == "-1" => Some("all".into()),
             "db" | "slot" | "n" | "at" => None,
             "expires" => Some(format!("expires=+{}", text(&pair[1]).parse::<i64>().unwrap() - self.begun_ms)),
             "event" | "key" | "type" | "value" => Some(text(&pair[1])),
@@ -353,8 +375,128 @@ fn entries_that_are_trimmed_unread_are_counted() {
     node.deliver(0);
     node.runner.run("XREADGROUP GROUP g c STREAMS feed >");
     node.runner.all(&["INCR a"; 8]);
-    assert_eq!(node.entries(0).len(), 3);
+    assert_eq!(node.entries(0), ["incrby a", "incrby a", "incrby a", "gap all lost=-1 group=g"]);
     assert_eq!(node.shard.primary.catalogue().feeds[0].tally.trimmed.load(Relaxed), 5);
+}
+
+fn with_groups(definition: Definition, groups: &[&str]) -> Node {
+    let mut node = Node::new(&[definition], 16 << 20);
+    groups.iter().for_each(|group| _ = node.runner.run(&format!("XGROUP CREATE feed {group} 0 MKSTREAM")));
+    node
+}
+
+#[test]
+fn a_group_that_is_away_gets_one_gap_before_all_that_is_left() {
+    let (mut node, mut seen) =
+        (with_groups(Definition { maxlen: 3, ..with_values("feed", 9) }, &["away", "near"]), Vec::new());
+    for _ in 0..20 {
+        node.write("INCR a", 2);
+        seen.extend(node.read("near", 10));
+    }
+    assert_eq!(seen.len(), 41);
+    assert_eq!(
+        Vec::from_iter(seen.iter().filter(|entry| entry.starts_with("gap"))),
+        ["gap all lost=-1 group=away"]
+    );
+    assert_eq!(
+        node.read("away", 10),
+        ["gap all lost=-1 group=away", "incrby a string 38", "incrby a string 39", "incrby a string 40"]
+    );
+}
+
+#[test]
+fn each_loss_of_a_slow_group_has_a_gap_behind_it_or_in_its_place() {
+    for seed in 0..50 {
+        let mut node = with_groups(Definition { maxlen: 5, ..with_values("feed", 9) }, &["slow"]);
+        let (mut rng, mut seen) = (Rng::new(seed), Vec::new());
+        for _ in 0..40 {
+            node.write("INCR a", rng.below(5) as usize);
+            seen.extend(node.read("slow", 1 + rng.below(3) as usize));
+        }
+        seen.extend(node.read("slow", 100));
+        let (mut last, mut follows_gap, mut is_untold) = (0, false, false);
+        for entry in &seen {
+            let Some(number) = entry.strip_prefix("incrby a string ") else {
+                (follows_gap, is_untold) = (true, false);
+                continue;
+            };
+            is_untold |= number != (last + 1).to_string() && !follows_gap;
+            (last, follows_gap) = (number.parse().unwrap(), false);
+        }
+        assert!(!is_untold, "seed {seed}: {seen:?}");
+    }
+}
+
+/// With 16 MiB of `maxmemory`, of which keys take more than half. Returns a write with a value of 10 kB too.
+fn short_of_memory(maxlen: usize, groups: &[&str]) -> (Node, String) {
+    let patterns = vec![Pattern::new(b"a")];
+    let mut node = with_groups(Definition { maxlen, patterns, ..with_values("feed", 20_000) }, groups);
+    node.runner.settings.maxmemory = 16 << 20;
+    node.runner.beside_bytes = 10 << 20;
+    (node, format!("SET a {}", "x".repeat(10_000)))
+}
+
+#[test]
+fn acknowledged_entries_give_way_first() {
+    let (mut node, line) = short_of_memory(100_000, &["g"]);
+    node.write(&line, 1);
+    node.runner.run("XREADGROUP GROUP g stuck STREAMS feed >");
+    for _ in 0..50 {
+        node.write(&line, 20);
+        let entries = node.read("g", 100);
+        assert_eq!((entries.len(), kinds(&entries)), (20, vec!["value"]));
+    }
+    assert!(node.runner.engine.keyspace.used_bytes() < 3 << 20);
+    assert!(node.runner.run("XREADGROUP GROUP g stuck STREAMS feed 0").len() > 10_000);
+}
+
+#[test]
+fn values_give_way_before_unread_entries_and_those_before_writes() {
+    for (maxlen, groups) in [(100_000, &["g"][..]), (0, &[])] {
+        let (mut node, line) = short_of_memory(maxlen, groups);
+        (0..50).for_each(|_| node.write(&line, 20));
+        assert_eq!(node.runner.run("XLEN feed"), ":1000\r\n");
+        node.runner.beside_bytes = 14 << 20;
+        assert!(node.runner.engine.keyspace.used_bytes() > 2 << 20);
+        assert_eq!(node.runner.run("SET b 1"), "+OK\r\n");
+        assert_eq!(node.runner.look_at_streams(), 1);
+        assert_eq!(kinds(&node.entries(0)), ["value", "omitted", "gap"]);
+    }
+}
+
+#[test]
+fn a_full_server_refuses_writes_and_still_delivers_entries() {
+    let (mut node, line) = short_of_memory(100_000, &["g"]);
+    node.write(&line, 1);
+    node.runner.beside_bytes = 16 << 20;
+    assert!(node.runner.run(&line).starts_with("-OOM"));
+    node.write("DEL a", 1);
+    assert_eq!(node.read("g", 10).len(), 2);
+}
+
+#[test]
+fn a_stream_that_has_come_without_its_positions_gets_one_gap() {
+    let mut node = Node::plain();
+    node.runner.run("XGROUP CREATE feed g 0 MKSTREAM");
+    assert_eq!(node.runner.look_at_streams(), 0);
+    node.write("INCR a", 1);
+    assert_eq!(node.runner.look_at_streams(), 0);
+    node.shard.primary.replace(None);
+    node.shard.replica.replace(None);
+    assert_eq!(node.runner.look_at_streams(), 1);
+    node.write("DBSIZE", 1);
+    assert_eq!(node.runner.look_at_streams(), 0);
+    assert_eq!(node.told("INCR a"), "incrby a string 1, gap all lost=-1, incrby a string 2");
+}
+
+#[test]
+fn an_interruption_gives_one_gap_with_a_write_or_without() {
+    let mut node = Node::plain();
+    node.shard.primary.interrupt();
+    assert_eq!(node.told("INCR a; INCR a"), "gap all lost=-1, incrby a string 1, incrby a string 2");
+    node.shard.primary.interrupt();
+    (0..2).for_each(|_| _ = node.runner.look_at_streams());
+    assert_eq!(node.entries(0), ["gap all lost=-1"]);
 }
 
 #[test]
@@ -364,7 +506,9 @@ fn a_stream_leaves_a_cache_room_for_its_keys() {
         (4 << 20, EvictionPolicy::AllKeysLru);
     for number in 0..6000 {
         assert_eq!(node.runner.run(&format!("SET {{a}}{number} {number:x>1000}")), "+OK\r\n");
-        assert!(number % 100 != 0 || node.deliver(0) == "+OK\r\n");
+        if number % 100 == 0 {
+            node.write("DBSIZE", 1);
+        }
     }
     assert!(node.runner.engine.keyspace.len(0) > 500);
 }

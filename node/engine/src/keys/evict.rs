@@ -7,6 +7,8 @@
 //!
 //! Each key that may go has the same chance to be in a sample, whatever its slot and database ([`storage::Keyspace::draw`]).
 //!
+//! The streams of change feeds are not evicted. A write that needs their room gets it, and they are trimmed right after.
+//!
 //! The access clock of an entry is 24 bits: seconds for LRU; minutes (16 bits) and a logarithmic counter (8) for LFU.
 //!
 //! Invariant: no lock is held when this begins, or while it waits for another.
@@ -69,9 +71,25 @@ pub(super) fn is_refusal_near(context: &ExecContext) -> bool {
     limit > 0 && bytes_beside_feeds(context) > limit - limit / OVERDRAFT_DIVISOR && !can_make_room(context)
 }
 
-/// What counts for the limit.
+/// What counts for the limit, without the streams of change feeds.
 pub(crate) fn bytes_beside_feeds(context: &ExecContext) -> u64 {
-    bytes_with(context, context.engine.search.room().held)
+    let of_feeds = context.engine.feed.slot_state().feeds.map_or(0, Feeds::stream_bytes);
+    bytes_with(context, context.engine.search.room().held).saturating_sub(of_feeds)
+}
+
+/// As [`is_over`], unless the streams of change feeds can give up the rest.
+pub(crate) fn is_full(context: &ExecContext) -> bool {
+    is_over(context) && !takes_room_of_feeds(context)
+}
+
+#[cold]
+fn takes_room_of_feeds(context: &ExecContext) -> bool {
+    let has_room = |feeds: &&Feeds| {
+        feeds.is_on()
+            && !context.status.is_room_coming
+            && bytes_beside_feeds(context) <= context.settings.maxmemory
+    };
+    context.engine.feed.slot_state().feeds.filter(has_room).inspect(|feeds| feeds.want_room()).is_some()
 }
 
 fn is_cache(context: &ExecContext) -> bool {
@@ -129,7 +147,7 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
         return Ok(());
     }
     if !is_cache(context) {
-        return Err(Error::Oom);
+        return if takes_room_of_feeds(context) { Ok(()) } else { Err(Error::Oom) };
     }
     let (dbs, keys) = dbs_with_victims(context);
     let (victims, mut failures) = ((keys / KEYS_FOR_A_VICTIM).clamp(1, VICTIMS_MAX as u64) as usize, 0);
@@ -142,7 +160,7 @@ pub fn make_room(context: &mut ExecContext) -> Result<(), Error> {
         }
         sample.find_any(context);
         let Some((victim, others)) = sample.best.split_first() else {
-            return if is_over(context) { Err(Error::Oom) } else { Ok(()) };
+            return if is_full(context) { Err(Error::Oom) } else { Ok(()) };
         };
         failures += usize::from(!evict(context, victim));
         // Each of the others stands for as many keys of the sample as the first.
@@ -184,7 +202,7 @@ pub fn make_room_on_flash(context: &mut ExecContext, bytes: u64) -> bool {
 
 /// Whether the data are this node's to remove: a replica keeps what its primary keeps, as does a primary that may have
 /// been replaced; nothing goes from data that are not whole, nor while writes wait, since those are to stay as they are.
-fn may_evict(context: &ExecContext) -> bool {
+pub(crate) fn may_evict(context: &ExecContext) -> bool {
     let Status { is_replica, is_loading, is_paused, has_lease, .. } = context.status;
     let is_filling = || context.engine.feed.regions().is_some_and(|regions| regions.is_filling());
     let is_whole = !(is_loading || context.status.is_region_closed && is_filling());
@@ -253,7 +271,7 @@ fn evict(context: &mut ExecContext, victim: &Candidate) -> bool {
     is_evicted
 }
 
-fn may_evict_from(context: &ExecContext, guard: &SlotGuard<'_>) -> bool {
+pub(crate) fn may_evict_from(context: &ExecContext, guard: &SlotGuard<'_>) -> bool {
     may_remove_from(context.cluster, guard) && !Keys::must_stay(context.engine, guard)
 }
 

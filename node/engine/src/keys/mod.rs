@@ -82,6 +82,11 @@ pub(crate) fn may_remove_from(cluster: Option<&ClusterView>, guard: &SlotGuard<'
     guard.state().ownership != Ownership::Paused && !cluster.is_some_and(is_of_another)
 }
 
+/// Whether a key has its home in another region.
+pub(crate) fn has_home_abroad(context: &ExecContext, key: &[u8]) -> bool {
+    is_abroad(context.engine, context.settings, key)
+}
+
 #[inline]
 fn regions_of(engine: &Engine) -> Option<&Regions> {
     engine.feed.regions().filter(|regions| regions.is_on())

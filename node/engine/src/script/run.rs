@@ -358,7 +358,7 @@ pub(crate) fn execute_queued<'g>(
 ) {
     let prepared = prepare(context, command, args).and_then(|prepared| {
         // Room was made, or not, when EXEC came: here slots are locked.
-        let is_oom = !context.status.is_replica && evict::is_over(context);
+        let is_oom = !context.status.is_replica && evict::is_full(context);
         check(context, session, &prepared, args, is_oom).map(|()| (prepared, is_oom))
     });
     let prepared = prepared.map_err(|error| fail(context, spec, args, keys.db, &error, out));

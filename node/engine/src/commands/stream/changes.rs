@@ -1,19 +1,25 @@
-//! CHANGES APPLY: adds a batch of a change feed to its stream. It is a write like any other, and is replayed as XADD and XTRIM, with a
-//! piece for the positions (C4).
+//! CHANGES APPLY: adds a batch of a change feed to its stream. It is a write like any other, and is replayed as XADD, XTRIM and XDEL,
+//! with a piece for the positions (C4).
+//!
+//! It runs when memory is full too, because it keeps the stream within its own limits.
 
 use super::add::{xadd, xtrim};
+use super::delete::xdel;
 use crate::commands::collection::held;
 use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::execute::locks::Place;
+use crate::feeds::budget::Limits;
+use crate::feeds::trim::{self, Gaps, Reader};
 use crate::feeds::{Catalogue, ChangeFeed, Feeds};
 use crate::keys::SizeLimit;
 use crate::slot_state::piece;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use crate::{Args, Error};
 use changes::{Arrival, Batch, Entry, Piece, Position};
-use proto::{ClusterView, Slot};
+use proto::{ClusterView, Slot, lock};
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use storage::{Stream, StreamId};
 
@@ -25,7 +31,6 @@ pub const APPLY: Command = Command {
     complexity: "O(N) where N is the number of entries.",
     arity: -4,
     flags: flag::WRITE
-        | flag::DENYOOM
         | flag::ADMIN
         | flag::NOSCRIPT
         | flag::NO_MULTI
@@ -43,6 +48,8 @@ pub const NEEDS_HOME: &str =
 
 /// Of a batch: a choice, for entries without values, which take longest.
 const BYTES_PER_ELEMENT: usize = 8;
+/// What an entry takes in its stream beside its key and its other fields. Choice: a little more than its numbers need.
+const ENTRY_BYTES: usize = 40;
 /// Feeds whose positions a node keeps although they are not defined. Each takes up to 0.6 MB.
 const REMOVED_FEEDS_MAX: usize = 256;
 
@@ -66,14 +73,19 @@ fn apply(cx: &mut Cx) -> Result<(), Error> {
     if catalogue.removed().len() >= REMOVED_FEEDS_MAX && catalogue.find(&batch.feed).is_none() {
         return Err(Error::text("TRYAGAIN Too many feeds were removed a short time ago"));
     }
+    let maxlen = catalogue.definitions.iter().find(|own| own.id == batch.feed).map(|own| own.maxlen);
+    // Only the feed's definition allows trimming.
+    if maxlen.is_none() && (1..cx.keys.engine.keyspace.used_bytes()).contains(&cx.settings.maxmemory) {
+        return Err(Error::Oom);
+    }
     cx.keys.set_only_place(Place::new(key, cx.keys.engine.keyspace.key_ahead(key)));
     open_stream(cx, key)?;
     // The stream of a removed feed may be covered by another.
     let own_feeds = cx.keys.feeds.take();
     let limit = std::mem::replace(&mut cx.keys.size_limit, SizeLimit::NONE);
-    let mut receiver_of_batch =
-        Receiver { cx, key, feeds, catalogue: &catalogue, feed: &feeds.open(&batch.feed) };
-    let result = receiver_of_batch.add_batch(&batch).and_then(|()| receiver_of_batch.trim());
+    let (feed, part) = (&feeds.open(&batch.feed), batch.part);
+    let result = Receiver { cx, key, feeds, catalogue: &catalogue, feed, part, value_bytes: usize::MAX }
+        .receive(&batch, maxlen);
     (cx.keys.feeds, cx.keys.size_limit) = (own_feeds, limit);
     cx.replay_nothing();
     cx.out.simple(&receiver(cx.keys.cluster));
@@ -99,9 +111,45 @@ struct Receiver<'r, 'a, 'g> {
     feeds: &'r Feeds,
     catalogue: &'r Catalogue,
     feed: &'r ChangeFeed,
+    part: u16,
+    /// What the stream may still grow by before values are omitted.
+    value_bytes: usize,
 }
 
 impl Receiver<'_, '_, '_> {
+    /// `maxlen`: `None` if the feed is not defined here.
+    fn receive(&mut self, batch: &Batch<'_>, maxlen: Option<usize>) -> Result<(), Error> {
+        let (feed, part, state) = (self.feed, self.part, self.feed.stream_state(self.part));
+        if self.look(|stream| feed.lacks_gap(part, stream))? {
+            self.add_stream_gap(&None)?;
+            state.is_continued.store(true, Relaxed);
+        }
+        let is_abroad = crate::regions::is_abroad(self.cx.keys.engine, self.cx.settings, self.key);
+        let Some(maxlen) = maxlen.filter(|_| !is_abroad) else { return self.add_batch(batch) };
+        let other_bytes = (self.feeds.stream_bytes() as usize).saturating_sub(state.bytes.load(Relaxed));
+        let limits = self.feeds.limits(other_bytes, maxlen);
+        let new_bytes = batch.sections.iter().map(|section| section.groups.len()).sum();
+        // Writes beside this command must not take the new entries for other keys.
+        state.bytes.fetch_add(new_bytes, Relaxed);
+        self.trim_acknowledged(&limits, new_bytes)?;
+        // Without a reader it is not known that the values of old entries are needed more than those of new ones.
+        if maxlen == 0 || self.look(|stream| stream.groups().next().is_some())? {
+            self.value_bytes = limits.value_bytes().saturating_sub(self.stream_bytes()?);
+        }
+        let result = self.add_batch(batch).and_then(|()| self.trim_oldest(&limits, maxlen));
+        state.bytes.store(self.stream_bytes()?, Relaxed);
+        result
+    }
+
+    /// The default if there is no stream yet.
+    fn look<R: Default>(&mut self, look: impl FnOnce(&Stream) -> R) -> Result<R, Error> {
+        Ok(held::<Stream>(self.cx.keys, self.key)?.map(look).unwrap_or_default())
+    }
+
+    fn stream_bytes(&mut self) -> Result<usize, Error> {
+        self.look(|stream| stream.log.heap_bytes())
+    }
+
     fn add_batch(&mut self, batch: &Batch<'_>) -> Result<(), Error> {
         let (mut moved, mut result, mut added) = (Vec::new(), Ok(()), 0);
         for section in &batch.sections {
@@ -132,9 +180,15 @@ impl Receiver<'_, '_, '_> {
     fn add(&mut self, slot: Slot, arrival: Arrival<'_>) -> Result<u64, Error> {
         match arrival {
             Arrival::Group(group) => {
-                group
-                    .numbered()
-                    .try_for_each(|(number, entry)| self.add_entry(slot, Some(number), group.at_ms, entry))?;
+                for (number, entry) in group.numbered() {
+                    let is_of_slot = entry != Entry::STREAM_GAP;
+                    self.add_entry(
+                        is_of_slot.then_some(slot),
+                        is_of_slot.then_some(number),
+                        group.at_ms,
+                        entry,
+                    )?;
+                }
                 Ok(group.count)
             }
             Arrival::Gap(_) if self.feeds.lacks_rule("C6") => Ok(0),
@@ -144,14 +198,28 @@ impl Receiver<'_, '_, '_> {
                     changes::push_field(&mut fields, b"", b"lost", lost.to_string().as_bytes());
                     gap.fields = &fields;
                 }
-                self.add_entry(slot, None, self.cx.keys.now_ms.max(0) as u64, gap).map(|()| 0)
+                self.add_entry(Some(slot), None, self.cx.keys.now_ms.max(0) as u64, gap).map(|()| 0)
             }
         }
     }
 
+    /// Adds a gap for all slots, which concerns one group or all readers.
+    fn add_stream_gap(&mut self, reader: &Reader) -> Result<(), Error> {
+        let mut fields = Entry::STREAM_GAP.fields.to_vec();
+        if let Some(group) = reader {
+            changes::push_field(&mut fields, b"", b"group", group);
+        }
+        self.add_entry(
+            None,
+            None,
+            self.cx.keys.now_ms.max(0) as u64,
+            Entry { fields: &fields, ..Entry::STREAM_GAP },
+        )
+    }
+
     fn add_entry(
         &mut self,
-        slot: Slot,
+        slot: Option<Slot>,
         number: Option<u64>,
         at_ms: u64,
         entry: Entry<'_>,
@@ -159,13 +227,20 @@ impl Receiver<'_, '_, '_> {
         if entry.event == b"gap" {
             self.feed.tally.count_loss(&self.feed.tally.gaps, 1, self.cx.keys.now_ms);
         }
+        let without_value =
+            if entry.fields.len() > self.value_bytes { entry.fields_without_value() } else { None };
+        let entry = Entry { fields: without_value.as_deref().unwrap_or(entry.fields), ..entry };
+        let bytes = ENTRY_BYTES + entry.key.map_or(0, <[u8]>::len) + entry.fields.len();
+        self.value_bytes = self.value_bytes.saturating_sub(bytes);
         let [mut db_text, mut slot_text, mut number_text, mut at_text] = [itoa::Buffer::new(); 4];
         let mut args = SmallVec::<[&[u8]; 32]>::from_slice(&[b"XADD", self.key, b"*", b"event", entry.event]);
         if let Some(key) = entry.key {
             args.extend_from_slice(&[b"key", key]);
         }
         args.extend_from_slice(&[b"db", db_text.format(self.feed.id.db).as_bytes()]);
-        args.extend_from_slice(&[b"slot", slot_text.format(slot.number()).as_bytes()]);
+        if let Some(slot) = slot {
+            args.extend_from_slice(&[b"slot", slot_text.format(slot.number()).as_bytes()]);
+        }
         if let Some(number) = number {
             args.extend_from_slice(&[b"n", number_text.format(number).as_bytes()]);
         }
@@ -174,35 +249,69 @@ impl Receiver<'_, '_, '_> {
         self.run(xadd, &args)
     }
 
-    fn trim(&mut self) -> Result<(), Error> {
-        let definition = self.catalogue.definitions.iter().find(|own| own.id == self.feed.id);
-        let Some(maxlen @ 1..) = definition.map(|own| own.maxlen) else { return Ok(()) };
-        let bytes_max = self.stream_bytes_max();
-        let Some(stream) = held::<Stream>(self.cx.keys, self.key)? else { return Ok(()) };
-        let len = stream.log.len();
-        let kept = maxlen.min(bytes_max / (stream.log.heap_bytes() / len.max(1)).max(1)).max(1);
-        // Not each batch pays for a trim.
-        if len <= kept + kept / 64 {
+    /// Makes room for entries of so many bytes, as far as that costs no group anything.
+    fn trim_acknowledged(&mut self, limits: &Limits, new_bytes: usize) -> Result<(), Error> {
+        if self.stream_bytes()? + new_bytes <= trim::with_slack(limits.acknowledged_bytes) {
             return Ok(());
         }
-        if let Some(read) = stream.groups().map(|(_, group)| group.last_id).min() {
-            let unread = len - kept - stream.log.range(StreamId::MIN, read).take(len - kept).count();
-            self.feed.tally.count_loss(&self.feed.tally.trimmed, unread as u64, self.cx.keys.now_ms);
+        let bytes_max = limits.acknowledged_bytes.saturating_sub(new_bytes);
+        loop {
+            let ids = self.look(|stream| trim::acknowledged(stream, bytes_max))?;
+            if ids.is_empty() {
+                return Ok(());
+            }
+            self.remove(&ids)?;
         }
-        self.run(xtrim, &[b"XTRIM", self.key, b"MAXLEN", kept.to_string().as_bytes()])
     }
 
-    /// Streams of feeds are not evicted, so they could take the room of all other keys. When memory is short, those of a node share
-    /// half of `maxmemory`.
-    fn stream_bytes_max(&self) -> usize {
-        let (limit, view) = (self.cx.settings.maxmemory, self.cx.keys.cluster);
-        if limit == 0 || self.cx.keys.engine.keyspace.used_bytes() < limit / 2 {
-            return usize::MAX;
+    /// Trims the stream to its limits, and adds a gap for each reader that misses something and has none ahead (C7).
+    fn trim_oldest(&mut self, limits: &Limits, maxlen: usize) -> Result<(), Error> {
+        if !self.look(|stream| trim::is_over(stream, limits))? {
+            return Ok(());
         }
-        let is_here =
-            |slot| view.is_none_or(|view| view.owner(slot).is_some_and(|owner| owner.id == view.myself));
-        let streams = self.catalogue.defined().iter().flat_map(|feed| &feed.streams);
-        (limit / 2) as usize / streams.filter(|(_, slot)| is_here(*slot)).count().max(1)
+        let state = self.feed.stream_state(self.part);
+        let (mut gaps, mut behind) = (lock(&state.gaps).clone(), BTreeSet::new());
+        let readers = self.look(|stream| trim::readers(stream, maxlen))?;
+        while let ids @ [.., last] = &self.next_oldest(limits, &mut gaps)?[..] {
+            behind.extend(readers.iter().filter(|(_, read)| read < last).map(|(reader, _)| reader));
+            let read = readers.iter().map(|(_, read)| *read).min().unwrap_or(StreamId::MAX);
+            let unread = ids.iter().filter(|id| **id > read).count();
+            self.feed.tally.count_loss(&self.feed.tally.trimmed, unread as u64, self.cx.keys.now_ms);
+            self.remove(ids)?;
+        }
+        for reader in behind {
+            if !gaps.contains_key(reader) && !self.feeds.lacks_rule("C7") {
+                self.add_stream_gap(reader)?;
+                gaps.insert(reader.clone(), self.look(|stream| stream.log.last_id)?);
+            }
+        }
+        *lock(&state.gaps) = gaps;
+        Ok(())
+    }
+
+    /// Forgets the gaps that are read or gone too.
+    fn next_oldest(&mut self, limits: &Limits, gaps: &mut Gaps) -> Result<Vec<StreamId>, Error> {
+        self.look(|stream| {
+            gaps.retain(|reader, gap| trim::is_ahead(stream, reader, *gap));
+            trim::oldest(stream, limits, gaps)
+        })
+    }
+
+    /// `ids` ascend. Those that stand behind an entry that stays need XDEL.
+    fn remove(&mut self, ids: &[StreamId]) -> Result<(), Error> {
+        let (len, first) = self.look(|stream| {
+            let all = stream.log.range(StreamId::MIN, StreamId::MAX);
+            (stream.log.len(), all.zip(ids).take_while(|(entry, id)| entry.id == **id).count())
+        })?;
+        if first > 0 {
+            self.run(xtrim, &[b"XTRIM", self.key, b"MAXLEN", (len - first).to_string().as_bytes()])?;
+        }
+        if first < ids.len() {
+            let texts = Vec::from_iter(ids[first..].iter().map(|id| id.text()));
+            let head: [&[u8]; 2] = [b"XDEL", self.key];
+            self.run(xdel, &Vec::from_iter(head.into_iter().chain(texts.iter().map(|text| &text[..]))))?;
+        }
+        Ok(())
     }
 
     /// Runs a command on the stream, and replays it.

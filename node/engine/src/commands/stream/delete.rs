@@ -24,7 +24,7 @@ pub const XDEL: Command = Command {
     run: Handler::Keys(xdel),
     ..BASE
 };
-fn xdel(cx: &mut Cx) -> Result<(), Error> {
+pub(super) fn xdel(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
     if held::<Stream>(cx.keys, key)?.is_none() {
         cx.out.int(0);
