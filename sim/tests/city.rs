@@ -289,7 +289,7 @@ fn each_rule_of_the_backup_is_missed() {
 #[test]
 #[ignore = "a step of .ci/long"]
 fn each_missing_rule_of_change_feeds_is_noticed() {
-    for rule in ["C1", "C2", "C3", "C4", "C5", "C6"] {
+    for rule in ["C1", "C2", "C3", "C4", "C5", "C6", "C7"] {
         let coverage = assert_noticed(rule, "feed:", |seed| {
             let plan = Plan::plain(seed).with_feed();
             let fault = |turn: usize| match turn % 2 {
@@ -301,7 +301,11 @@ fn each_missing_rule_of_change_feeds_is_noticed() {
                 "C5" => (Durability::Async, vec![(1600, fault(0)), (1600, fault(2))]),
                 _ => (Durability::InSync, (0..6).map(|turn| (1600, fault(turn))).collect()),
             };
-            let feed = Some(Feed { has_small_buffer: rule == "C6", has_successors: true });
+            let feed = Some(Feed {
+                has_small_buffer: rule == "C6",
+                has_successors: true,
+                has_slow_group: rule == "C7",
+            });
             Plan { durability, flash: None, clients: 0, busy_ms_max: 20, faults, feed, ..plan }
         });
         assert_ne!(coverage.feed_entries, 0, "{rule}");

@@ -8,6 +8,7 @@ use super::run::Stage;
 use gossip::rng::Rng;
 use proto::Slot;
 use proto::resp::Value;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,6 +21,10 @@ const COUNTERS: u64 = 12;
 const WRITERS: u64 = 3;
 /// So that each shard has some, and some move.
 const PARTS: u16 = 8;
+/// With a slow group. It reads about half of the entries.
+const MAXLEN: usize = 12;
+/// A gap follows a loss within one length of the stream. A new owner of the stream may trim it, and add another.
+const GAP_DISTANCE_MAX: usize = 3 * MAXLEN;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Feed {
@@ -27,6 +32,8 @@ pub struct Feed {
     pub has_small_buffer: bool,
     /// Each primary that fails has had its replica until just before. Then `durability async` loses no entries either.
     pub has_successors: bool,
+    /// The streams are trimmed before their group has read all.
+    pub has_slow_group: bool,
 }
 
 impl Plan {
@@ -43,7 +50,14 @@ impl Plan {
                 other => other,
             };
         }
-        let feed = Feed { has_small_buffer: Rng::new(self.seed ^ 0xFEED).chance(250), has_successors: false };
+        let mut rng = Rng::new(self.seed ^ 0xFEED);
+        // With `async` a failover may take back a trim of which the group has seen the effect.
+        let may_be_slow = self.everything.is_none() && self.durability != Durability::Async;
+        let feed = Feed {
+            has_small_buffer: rng.chance(250),
+            has_successors: false,
+            has_slow_group: may_be_slow && rng.chance(400),
+        };
         Plan { feed: Some(feed), clients: self.clients.min(1), routed: 0, has_searches: false, ..self }
     }
 
@@ -54,9 +68,10 @@ impl Plan {
 
     pub(super) fn feed_directives(&self) -> Vec<String> {
         let Some(feed) = self.feed else { return Vec::new() };
+        let maxlen = if feed.has_slow_group { MAXLEN } else { 0 };
         let (definition, small) = match self.everything {
             Some(_) => (workload::consumer::FEED.into(), "64kb"),
-            None => (format!("stream counts match counter:* values 32 maxlen 0 parts {PARTS}"), "1kb"),
+            None => (format!("stream counts match counter:* values 32 maxlen {maxlen} parts {PARTS}"), "1kb"),
         };
         let buffer = if feed.has_small_buffer { small } else { "64mb" };
         ["--change-feeds", &definition, "--change-buffer", buffer].map(String::from).into()
@@ -77,6 +92,14 @@ pub(super) fn start_clients(
         });
     }
     stage.may_lose_counts.set(Some(plan.may_lose_entries()));
+    if plan.feed.is_some_and(|feed| feed.has_slow_group) {
+        stage.are_counts_trimmed.set(true);
+        let (ips, stage, seed) = (ips.to_vec(), stage.clone(), plan.seed);
+        sim.client("slow-group", async move {
+            read_slowly(ips, &stage, seed).await.unwrap_or_else(|why| stage.fail(format!("feed: {why}")));
+            Ok(())
+        });
+    }
     for writer in 0..WRITERS {
         let (ips, stage, seed) = (ips.to_vec(), stage.clone(), plan.seed * WRITERS + writer);
         sim.client(format!("counter-{writer}"), async move {
@@ -104,6 +127,60 @@ async fn count(ips: Vec<IpAddr>, stage: &Stage, seed: u64) {
     }
 }
 
+/// What the slow group has got from one stream.
+#[derive(Default)]
+struct Reading {
+    /// The last number of each slot since the last gap.
+    numbers: BTreeMap<Option<i64>, i64>,
+    /// Entries since the first loss that has had no gap yet.
+    untold: Option<usize>,
+}
+
+impl Reading {
+    fn take(&mut self, entry: &FeedEntry) -> Result<(), String> {
+        let slot = entry.number("slot");
+        match entry.number("n") {
+            None if slot == Some(-1) => *self = Reading::default(),
+            None => _ = self.numbers.remove(&slot),
+            Some(number) => {
+                let is_jump = self.numbers.insert(slot, number).is_some_and(|last| number != last + 1);
+                self.untold = self.untold.map(|count| count + 1).or(is_jump.then_some(0));
+            }
+        }
+        match self.untold > Some(GAP_DISTANCE_MAX) {
+            true => Err(format!("the slow group has lost entries long before {}, and has no gap", entry.id)),
+            false => Ok(()),
+        }
+    }
+}
+
+async fn read_slowly(ips: Vec<IpAddr>, stage: &Stage, seed: u64) -> Result<(), String> {
+    let (mut client, mut rng) = (Client::new(ips), Rng::new(seed));
+    let mut readings = BTreeMap::<u16, Reading>::new();
+    while !stage.is_formed.get() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    for part in (0..PARTS).cycle().take_while(|_| !stage.is_over.get()) {
+        tokio::time::sleep(Duration::from_millis(15)).await;
+        let (key, count) = (format!("counts:{part}"), (1 + rng.below(MAXLEN as u64)).to_string());
+        let read = ["XREADGROUP", "GROUP", "slow", "me", "COUNT", &count, "NOACK", "STREAMS", &key, ">"];
+        match client.keyed(&key, &read, rng.draw()).await.0 {
+            Answer::Reply(reply) if !reply.is_error() => {
+                let entries = reply.as_list().and_then(|streams| streams.first()?.as_list()?.get(1));
+                for entry in entries.map(FeedEntry::all_of).unwrap_or_default() {
+                    readings.entry(part).or_default().take(&entry)?;
+                }
+            }
+            // There is no group yet, or a reply with entries is lost.
+            _ => {
+                readings.remove(&part);
+                client.keyed(&key, &["XGROUP", "CREATE", &key, "slow", "0", "MKSTREAM"], rng.draw()).await;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// After the run. A last write of each counter brings the gap for what was lost before it.
 pub(super) async fn judge_all(client: &mut Client, stage: &Stage) {
     let Some(may_lose) = stage.may_lose_counts.get() else { return };
@@ -113,7 +190,7 @@ pub(super) async fn judge_all(client: &mut Client, stage: &Stage) {
         for attempt in 0..60 {
             is_written = is_written || ask(client, &["INCR", &key], attempt).await.is_ok();
             tokio::time::sleep(Duration::from_millis(100 + attempt * 20)).await;
-            verdict = judge(client, &key, may_lose, attempt).await;
+            verdict = judge(client, &key, may_lose, stage.are_counts_trimmed.get(), attempt).await;
             if matches!(verdict, Ok(Some(_))) || verdict.as_ref().is_err_and(|why| why.starts_with("entry")) {
                 break;
             }
@@ -134,12 +211,18 @@ async fn ask(client: &mut Client, words: &[&str], pick: u64) -> Result<Value, St
 }
 
 /// Returns the number of a counter's entries. `None`: some are still to come.
-async fn judge(client: &mut Client, key: &str, may_lose: bool, pick: u64) -> Result<Option<u64>, String> {
+async fn judge(
+    client: &mut Client,
+    key: &str,
+    may_lose: bool,
+    is_trimmed: bool,
+    pick: u64,
+) -> Result<Option<u64>, String> {
     let slot = Slot::of_key(key.as_bytes()).number();
     let value = ask(client, &["GET", key], pick).await?.as_text().and_then(|text| text.parse().ok());
     let stream = ask(client, &["XRANGE", &format!("counts:{}", slot % PARTS), "-", "+"], pick).await?;
-    // `None`: a gap of unknown size came last.
-    let (mut last, mut count) = (Some(0), 0);
+    // `None`: a gap of unknown size came last, or the first entries are trimmed.
+    let (mut last, mut count) = ((!is_trimmed).then_some(0), 0);
     for entry in FeedEntry::all_of(&stream).iter().filter(|entry| entry.number("slot") == Some(slot.into())) {
         let (id, number, shown) = (&entry.id, entry.number("n"), entry.number("value"));
         last = match entry.number("lost") {
@@ -152,5 +235,5 @@ async fn judge(client: &mut Client, key: &str, may_lose: bool, pick: u64) -> Res
         };
         count += 1;
     }
-    Ok((last.is_none() || last == value).then_some(count))
+    Ok((count > 0 && (last.is_none() || last == value)).then_some(count))
 }

@@ -76,6 +76,8 @@ pub(super) struct Stage {
     pub has_series: bool,
     /// Whether the counters may lose entries. `None`: there are none.
     pub may_lose_counts: Cell<Option<bool>>,
+    /// Their streams have a small `maxlen`.
+    pub are_counts_trimmed: Cell<bool>,
     pub is_formed: Cell<bool>,
     /// Odd while the cluster forms, and from a fault that nobody has planned until it has healed.
     pub strikes: Cell<u64>,
