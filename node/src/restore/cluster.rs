@@ -175,6 +175,7 @@ async fn step_again<E: Env>(
     let Some(shard) = shard.filter(|_| status.has_lease) else { return Ok(()) };
     if is_begun {
         aside(shared, async move |shared| restore(&shared, &topology, shard, None).await).await?;
+        shared.changes.feeds.interrupt();
         set(shared, again_setting(shard), None).await?;
     } else if *has_lost_data {
         set(shared, again_setting(shard), Some("yes")).await?;
