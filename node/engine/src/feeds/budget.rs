@@ -2,10 +2,6 @@
 //!
 //! Acknowledged entries give way first, then the values of new entries, then the oldest entries.
 
-use super::state::value_bytes_of;
-use crate::ExecContext;
-use crate::keys::evict;
-
 /// Streams leave this part of `maxmemory` free. Choice: what clients write between two looks of the sender.
 const HEADROOM_DIVISOR: usize = 8;
 /// Streams may always take this part of `maxmemory`, beyond it if need be, so that a consumer that keeps up loses nothing.
@@ -32,16 +28,13 @@ pub(crate) struct Limits {
 }
 
 impl Budget {
-    /// `is_room_wanted`: a write has found no room but that of the streams. `None`: there is no `maxmemory`.
-    pub fn of(context: &ExecContext, streams: usize, is_room_wanted: bool) -> Option<Budget> {
-        let limit = Some(context.settings.maxmemory as usize).filter(|limit| *limit > 0)?;
-        let free =
-            (limit - limit / HEADROOM_DIVISOR).saturating_sub(evict::bytes_beside_feeds(context) as usize);
+    /// `limit` is `maxmemory`, of which `other_bytes` are used. `is_cache`: eviction or flash can make room.
+    pub fn new(limit: usize, other_bytes: usize, is_cache: bool, streams: usize) -> Budget {
+        let free = (limit - limit / HEADROOM_DIVISOR).saturating_sub(other_bytes);
         let spare = free.max(limit / FLOOR_DIVISOR).max(FLOOR_BYTES);
         // A cache is always full. Its keys make room for unread entries, up to half of it.
-        let is_cache = !is_room_wanted && evict::can_make_room(context);
         let bytes = if is_cache { spare.max(limit / 2) } else { spare };
-        Some(Budget { acknowledged_bytes: spare / 2, bytes, streams: streams.max(1) })
+        Budget { acknowledged_bytes: spare / 2, bytes, streams: streams.max(1) }
     }
 }
 
@@ -63,4 +56,10 @@ impl Limits {
     pub fn value_bytes(&self) -> usize {
         value_bytes_of(self.bytes)
     }
+}
+
+/// Entries have values until they take this part of the memory of an outbox or a stream. Choice: the last quarter of the default buffer
+/// holds some 200,000 entries without values.
+pub(super) fn value_bytes_of(bytes: usize) -> usize {
+    bytes / 4 * 3
 }

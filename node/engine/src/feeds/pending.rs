@@ -1,7 +1,8 @@
 //! The entries of a write that has not ended, and how they get into the outboxes (C1).
 
+use super::budget::value_bytes_of;
 use super::feed::ChangeFeed;
-use super::state::{Catalogue, Feeds, value_bytes_of};
+use super::state::{Catalogue, Feeds};
 use crate::Unit;
 use crate::slot_state::piece;
 use changes::{Entry, Piece, Section};

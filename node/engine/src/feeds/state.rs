@@ -93,12 +93,6 @@ impl Catalogue {
     }
 }
 
-/// Entries have values until they take this part of the memory of an outbox or a stream. Choice: the last quarter of the default buffer
-/// holds some 200,000 entries without values.
-pub(crate) fn value_bytes_of(bytes: usize) -> usize {
-    bytes / 4 * 3
-}
-
 impl Feeds {
     /// `lacked_rule`: a simulation shows that it is needed.
     pub fn new(wake: impl Fn() + Send + Sync + 'static, lacked_rule: Option<&'static str>) -> Feeds {

@@ -41,13 +41,15 @@ pub fn look_at_streams(context: &mut ExecContext) -> Vec<(Arc<ChangeFeed>, u16)>
             }
         }
     }
+    // A write that has taken the room of the streams has found no key to evict.
     let is_room_wanted = feeds.is_room_wanted.swap(false, Relaxed);
     if is_complete {
-        feeds.set_budget(Budget::of(
-            context,
-            catalogue.stream_sizes().filter(|bytes| *bytes > 0).count(),
-            is_room_wanted,
-        ));
+        let (limit, other_bytes) = (context.settings.maxmemory, evict::bytes_beside_feeds(context));
+        let streams = catalogue.stream_sizes().filter(|bytes| *bytes > 0).count();
+        let is_cache = !is_room_wanted && evict::can_make_room(context);
+        feeds.set_budget(
+            (limit > 0).then(|| Budget::new(limit as usize, other_bytes as usize, is_cache, streams)),
+        );
     }
     let all_bytes = catalogue.stream_sizes().sum::<usize>();
     found.retain(|(_, _, look)| {
