@@ -415,3 +415,14 @@ fn errands_behind_a_slow_script_are_told_so() {
     server.client().ok("SCRIPT KILL");
     assert!(text(&first.receive().unwrap()).contains("Script killed by user"));
 }
+
+#[test]
+fn a_long_string_may_precede_any_reply_at_the_router() {
+    let nodes = tests::Cluster::new().shards(1).args(&["--port-face", "plain"]).start();
+    let mut client = nodes[0].client();
+    client.ok("SETRANGE {a}long 100000 x");
+    let many = format!("MGET {{a}}long{}", " {a}none".repeat(3000));
+    for line in ["DBSIZE", "WAIT 0 0", &many, "MULTI", "GET {a}long", "EVAL \"return 1\" 0", "EXEC"] {
+        assert!(!client.call(line).is_error(), "{line}");
+    }
+}

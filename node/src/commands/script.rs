@@ -13,7 +13,7 @@ type Outcome = Result<HostOutcome, Error>;
 
 fn debug<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     // In a transaction there is always some of its reply before.
-    if !cx.out.as_bytes().is_empty() || cx.connection().output_bytes() > 0 {
+    if !cx.out.is_empty() || cx.connection().output_bytes() > 0 {
         return Err(Error::text("ERR SCRIPT DEBUG must be called outside a pipeline"));
     }
     let modes = [("NO", None), ("YES", Some(Mode::OnCopies)), ("SYNC", Some(Mode::Sync))];

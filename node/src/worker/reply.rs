@@ -99,7 +99,8 @@ impl<E: Env> Worker<E> {
 
     /// As [`Worker::reply`], outside of a batch.
     pub(super) fn reply_late(&self, connection: &Rc<Connection<E>>, reply: &mut Reply, ending: Ending) {
-        if let Some(routed) = connection.routing() {
+        // The reply of WAIT has no long string.
+        if let Some(routed) = connection.routing().filter(|_| !reply.has_references()) {
             routed.end_wait(reply.as_bytes());
         }
         for push in

@@ -543,9 +543,7 @@ fn answer(finish: Finish, name: &str, is_stopped: bool, out: &mut Reply, start: 
     };
     match finish {
         // One that a command gave and the script returns was counted with the command.
-        Finish::Answered(error) => {
-            error.or_else(|| (out.as_bytes().get(start) == Some(&b'-')).then(String::new))
-        }
+        Finish::Answered(error) => error.or_else(|| out.since(start).starts_with(b"-").then(String::new)),
         Finish::Failed(Value::Table(table)) => {
             let error = ScriptError::of(&table);
             let Some(mut error) = error else {
