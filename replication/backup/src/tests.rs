@@ -377,6 +377,21 @@ fn a_place_that_has_lost_a_folder_is_not_empty() {
 }
 
 #[test]
+fn retention_leaves_no_hole_in_a_branch_that_a_failover_has_lost() {
+    let lost = ["a 1 410 base 30", "a 1 450 log 30 35", "a 1 500 log 35 40"];
+    let successor = ["a 2 600 term 1 10", "a 2 610 base 15", "a 2 900 log 10 20"];
+    let whole = alone_and(&[lost, successor].concat());
+    let shard = whole.shards.values().next().unwrap();
+    for horizon in [460, 550, 700] {
+        let gone = retention::obsolete(shard, horizon);
+        for count in 0..=gone.len() {
+            let rest = shard.names().copied().filter(|name| !gone[..count].contains(name));
+            assert_eq!(Catalogue::of(rest.collect()).check_all(), Ok(()), "{horizon}: {:?}", &gone[..count]);
+        }
+    }
+}
+
+#[test]
 fn bases_that_the_log_has_not_reached_make_nothing_obsolete() {
     let lines = ["a 1 90 term", "a 1 100 base 5", "a 1 200 log 0 9", "a 1 800 base 50", "a 1 900 base 60"];
     let whole = backup(&lines);
