@@ -192,7 +192,7 @@ fn list(found: &Json, out: &Output) -> Result<()> {
     });
     for owner in items(&found["new_owners"]) {
         out.say(format!(
-            "From {} on, the data are those of another server or cluster",
+            "From {} on, the backup has another owner, or a clock that was set back",
             time(&owner["from_ms"])
         ));
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Continuous backup against a real MinIO on loopback: TLS, encryption, a store that is away or busy, renewed credentials, and errors.
+"""Continuous backup against a real MinIO on loopback: TLS, encryption, a store that is away or busy, new credentials, errors.
 
 No check asks a metadata service: credentials come from the environment, a file, or a mock on loopback.
 """
@@ -113,7 +113,10 @@ def retention(minio: Minio) -> None:
 
 
 def busy_store(minio: Minio, folder: Path) -> None:
-    """A proxy leaves an upload unanswered, and then says that the bucket is full. Later it cuts off a list, and answers some reads with SlowDown."""
+    """A proxy leaves an upload unanswered, and then says that the bucket is full.
+
+    Later it cuts off a list, and answers some reads with SlowDown.
+    """
     faults: dict[str, list[str]] = {"PUT": [], "LIST": [], "GET": []}
 
     class Proxy(BaseHTTPRequestHandler):
@@ -141,7 +144,7 @@ def busy_store(minio: Minio, folder: Path) -> None:
             self.wfile.write(content[: len(content) // 2] if fault == "cut" else content)
             store.close()
 
-        do_GET = do_PUT = do_HEAD = do_DELETE = relay  # noqa: N815
+        do_GET = do_PUT = do_HEAD = do_DELETE = relay
 
         def log_message(self, format: str, *args: Any) -> None:
             pass

@@ -127,6 +127,28 @@ fn a_detached_replica_stays_foreign_while_its_primary_restarts() {
     assert_eq!([place.restored(&[]).run("GET k"), replica.info("backup_state")], ["primary", "foreign"]);
 }
 
+#[test]
+fn a_replica_that_was_promoted_without_the_store_goes_on_after_a_restart() {
+    let place = Place::new();
+    let args = place.args(&["--restore-from", &place.url, "--save", "3600 1"]);
+    let (mut primary, mut replica) = (sending(&place, &[]), Server::shoal(&args));
+    replica.replicate(&primary);
+    waits_for_state(&replica, "ok");
+    primary.client().ok("SET k later");
+    place.reaches(primary.client(), &[]);
+    primary.kill();
+    std::fs::rename(place.path("place"), place.path("away")).unwrap();
+    std::fs::write(place.path("place"), "").unwrap();
+    replica.client().ok("REPLICAOF NO ONE");
+    eventually("it has tried", || replica.log().contains("The backup fails"));
+    replica.kill();
+    std::fs::remove_file(place.path("place")).unwrap();
+    std::fs::rename(place.path("away"), place.path("place")).unwrap();
+    replica.start_again();
+    assert_eq!(replica.run("GET k"), "later");
+    waits_for_state(&replica, "ok");
+}
+
 /// As in a failover that an operator asks of Sentinel.
 #[test]
 fn a_detached_replica_goes_on_once_its_former_primary_follows_it() {

@@ -37,6 +37,33 @@ fn a_start_keeps_a_snapshot_that_is_newer_and_needs_no_store_after_a_shutdown() 
 }
 
 #[test]
+fn a_start_loads_its_own_newer_backup_from_a_place_that_was_taken_over() {
+    let place = Place::new();
+    let mut server = sending(&place, &["--restore-from", &place.url, "--save", "3600 1"]);
+    run_all(server.client(), &["SAVE", "SET own 1"]);
+    place.reaches(server.client(), &[]);
+    server.kill();
+    let other = Server::shoal(&place.args(&[]));
+    waits_for_state(&other, "foreign");
+    run_all(other.client(), &["SET other 1", "BACKUP TAKEOVER"]);
+    waits_for_state(&other, "ok");
+    server.start_again();
+    assert_eq!(server.run("KEYS *"), "own");
+    waits_for_state(&server, "foreign");
+}
+
+#[test]
+fn a_shutdown_that_the_store_has_missed_needs_no_store_at_the_next_start() {
+    let place = Place::new();
+    let mut server = sending(&place, &["--restore-from", &place.url, "--save", "3600 1"]);
+    run_all(server.client(), &["CONFIG SET backup-interval-ms 3600000", "SET unsent 1"]);
+    server.shut_down("NOW");
+    std::fs::rename(place.path("place"), place.path("away")).unwrap();
+    server.start_again();
+    assert_eq!(server.run("GET unsent"), "1");
+}
+
+#[test]
 fn a_shard_that_has_crashed_loads_the_backup_if_its_snapshots_are_older() {
     let place = Place::new();
     let args = place.args(&["--restore-from", &place.url, "--save", "3600 1"]);

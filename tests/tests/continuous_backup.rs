@@ -142,6 +142,26 @@ fn a_damaged_missing_or_foreign_object_fails_the_restore() {
 }
 
 #[test]
+fn an_overflow_lets_the_first_base_finish() {
+    let place = Place::new();
+    let mut server = Server::shoal(&[]);
+    server.run("DEBUG POPULATE 30000 key 1000");
+    server.shut_down("SAVE");
+    server.restart(&place.args(&["--backup-buffer", "100kb", "--rdb-key-save-delay", "2000"]));
+    eventually("the snapshot has begun", || server.dir.join("temp-backup.rdb").exists());
+    for _ in 0..3 {
+        let sent = server.info("backup_sent_bytes");
+        eventually("the log passes it", || server.info("backup_sent_bytes") != sent);
+    }
+    server.run(&format!("SET large {}", "x".repeat(200_000)));
+    eventually("it has a gap", || server.info("backup_gaps") == "1");
+    server.run("CONFIG SET rdb-key-save-delay 0");
+    place.reaches(server.client(), &[]);
+    let first_end = place.json("list", &[])["windows"][0]["to_ms"].to_string();
+    assert_eq!(place.json("fetch", &[&place.path("a"), "--at", &first_end])["keys"], 30000);
+}
+
+#[test]
 fn a_store_that_is_away_leaves_a_gap_and_holds_up_nobody() {
     let place = Place::new();
     let server = sending(&place, &["--backup-buffer", "100kb"]);

@@ -41,16 +41,17 @@ impl<E: Env> Sender<'_, E> {
     /// `None`: the term ends, and the next one looks again.
     pub async fn admit(&self, parent: Option<Saved>, identity: &mut Identity) -> Option<Admission<E>> {
         let (shared, settings) = (self.shared, self.settings.borrow().clone());
+        self.note_promotion(identity).await;
         let place =
             self.insist("open", async || Place::open(&shared.env, &settings.access, true).await).await;
         self.place.replace(Some(place.clone()));
-        self.insist("open", async || owner::own_terms(shared).await).await;
         let id = match self.role.cluster {
             Some(id) => id,
             None => self.insist("open", async || identity.id(shared).await).await,
         };
-        let owner =
-            self.insist("open", async || owner::claim(&place, id, &settings.owner_name, false).await).await;
+        let claim =
+            async || owner::claim(&place, id, &settings.owner_name, shared.env.lacks_rule("B9")).await;
+        let owner = self.insist("open", claim).await;
         if owner.id != id {
             let why = format!(
                 "{} belongs to another server or cluster, with the id {}",
@@ -69,6 +70,18 @@ impl<E: Env> Sender<'_, E> {
         identity.proven = proven;
         shared.backup.is_takeover_asked.store(false, Ordering::Relaxed);
         Some(admission)
+    }
+
+    /// A promoted replica is its primary's successor after a restart too, even if it has not reached the store before.
+    async fn note_promotion(&self, identity: &Identity) {
+        let own = self.insist("open", async || owner::own_terms(self.shared).await).await;
+        let is_promoted = identity.has_followed && self.role.cluster.is_none();
+        if let Some((location, term)) =
+            own.followed.zip(self.shared.backup.known_term()).filter(|_| is_promoted)
+        {
+            let stamp_max = self.shared.feed.stamp() + SKEW_MS_MAX as u64;
+            owner::change_own_terms(self.shared, |own| own.succeed(term, location, stamp_max)).await;
+        }
     }
 
     /// Reads what the shard has in the store. `is_proven`: this process has written there.
@@ -92,6 +105,7 @@ impl<E: Env> Sender<'_, E> {
         let listed = names.clone();
         let objects = shared.env.blocking(move || Catalogue::of(listed)).await;
         let newest = objects.last_term();
+        shared.backup.note_term(newest);
         let verdict = match is_marked && !newest.is_some_and(|term| shared.backup.is_followed_by(term)) {
             true => Verdict::Superseded,
             false => self.judge(&target, &objects, names, parent, is_proven, identity).await,

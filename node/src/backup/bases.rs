@@ -34,7 +34,8 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) -> Infalli
         if sender.shared.env.lacks_rule("B8") {
             retention::delete_all_bases(sender, target).await;
         }
-        let base = sender.insist("snapshot", async || send_one(sender, target).await).await;
+        let attempt = async || send_one(sender, target).await.inspect_err(|_| sender.begun_base.set(None));
+        let base = sender.insist("snapshot", attempt).await;
         sender.newest_base.set(Some(base));
         sender.shared.backup.report().bases += 1;
         sender.is_look_due.notify_one();
@@ -64,17 +65,18 @@ fn may_lack_keys<E: Env>(shared: &Shared<E>) -> bool {
 
 /// Fails only for what happens at this node.
 async fn send_one<E: Env>(sender: &Sender<'_, E>, target: &Target<E>) -> Result<Base> {
-    let (shared, instant) = (sender.shared, Cell::new(None));
+    let (shared, table) = (sender.shared, Cell::new(None));
     let claim = shared.persist.claims.claim(TEMPORARY).await;
     let file = Temporary { disk: shared.env.disk(), path: claim.path().into() };
-    let mut sink = FileSink::claimed(&shared.env, claim, |_| {
-        instant.set(Some((shared.feed.stamp(), slot_table(shared, sender))))
+    let mut sink = FileSink::claimed(&shared.env, claim, |start| {
+        sender.begun_base.set(Some((start.offset.0, shared.feed.stamp())));
+        table.set(Some(slot_table(shared, sender)));
     });
     let request = SnapshotRequest { version: Some(RDB_VERSION), ..SnapshotRequest::default() };
     let done = snapshot(shared, &request, &mut sink).await;
     let done =
         done.map_err(|error| Error::Local(format!("The snapshot for the backup has failed: {error}")))?;
-    let ((stamp, table), offset) = (instant.take().expect("it has begun"), done.start.offset.0);
+    let ((offset, stamp), table) = sender.begun_base.get().zip(table.take()).expect("it has begun");
     let piece_bytes = shared.env.scale().of(PIECE_BYTES_MAX) as u64;
     let pieces = done.bytes.div_ceil(piece_bytes) as u32;
     sender

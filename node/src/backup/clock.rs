@@ -3,6 +3,7 @@
 use super::LOOK;
 use crate::env::Env;
 use crate::shared::Shared;
+use backup::clock::STEP_MS_MAX;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -18,11 +19,13 @@ pub async fn watch<E: Env>(shared: &Shared<E>) -> Infallible {
             if now.mono.since(agreed) < GRACE {
                 continue;
             }
-            let step_s = (now.wall.0 - state.clock.read(now) as i64) / 1000;
-            state.forget_stream();
-            let mut report = state.report();
-            report.forget_moments(now.wall.0.max(0) as u64);
-            report.note_gap(&format!("this node's clock has stepped by {step_s} s"));
+            let step_ms = now.wall.0 - state.clock.read(now) as i64;
+            if step_ms.unsigned_abs() > STEP_MS_MAX {
+                state.forget_stream();
+                let mut report = state.report();
+                report.forget_moments(now.wall.0.max(0) as u64);
+                report.note_gap(&format!("this node's clock has stepped by {} s", step_ms / 1000));
+            }
         }
         state.clock.accept(now);
         agreed = now.mono;

@@ -194,7 +194,10 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, parent: Op
 async fn note_stamp<E: Env>(shared: &Shared<E>, stamp: Stamp) {
     let noted = shared.backup.own_terms().as_ref().and_then(|own| Some(own.last()?.stamp_max));
     if noted < Some(stamp) {
-        owner::change_last_term(shared, |own| own.stamp_max = stamp + STAMP_AHEAD_MS).await;
+        // Stamps hardly grow while the clock is behind them.
+        let now = shared.backup.clock.read(shared.env.now());
+        owner::change_last_term(shared, |own| own.stamp_max = stamp.max(now.min(stamp) + STAMP_AHEAD_MS))
+            .await;
     }
 }
 
@@ -275,6 +278,7 @@ async fn send_object<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, from: u
     let name = sender.name(target, end.stamp, kind);
     sender.write("log", target, name, content).await;
     sender.heartbeats.note_log(name);
+    sender.logged.set((end.offset, end.stamp));
     Some(())
 }
 

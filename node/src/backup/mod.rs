@@ -1,5 +1,5 @@
 //! Continuous backup: a primary writes bases and its replication stream to the place that `backup-to` names. Its replicas keep what the
-//! store lacks. The crate `backup` has the formats, and `docs/protocol.md` the rules B1 to B11.
+//! store lacks. The crate `backup` has the formats, and `docs/protocol.md` the rules B1 to B12.
 //!
 //! It is a task of the control thread. Compression and calls of the store run where they hold up nobody.
 //!

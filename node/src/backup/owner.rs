@@ -10,7 +10,7 @@ use crate::shared::Shared;
 use backup::name::{Kind, Name, Owner, OwnerId};
 use backup::own_terms::{OwnTerm, OwnTerms};
 use backup::{Error, Result};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 use storage::disk::write_atomic;
@@ -197,7 +197,7 @@ pub async fn is_written<E: Env>(
     interval: Duration,
 ) -> Result<bool> {
     let is_log = |name: &&Name| matches!(name.kind, Kind::Log { .. });
-    let logs = BTreeSet::from_iter(known.iter().filter(is_log));
+    let logs = Vec::from_iter(known.iter().filter(is_log));
     if let Some(newest) = logs.iter().max_by_key(|log| log.stamp) {
         // The other's interval may be longer than ours.
         let before = logs
@@ -212,8 +212,14 @@ pub async fn is_written<E: Env>(
         }
     }
     let now = place.names(prefix).await?;
-    let mut new =
-        Vec::from_iter(now.iter().filter(is_log).filter(|log| !logs.contains(log)).map(|log| log.term));
+    // A request that its writer has given up may arrive late, and bring back a heartbeat that was deleted.
+    let mut ends = BTreeMap::new();
+    for log in logs {
+        let end = ends.entry(log.term).or_default();
+        *end = Some((log.stamp, log.offsets())).max(*end);
+    }
+    let is_new = |log: &&Name| Some((log.stamp, log.offsets())) > ends.get(&log.term).copied().flatten();
+    let mut new = Vec::from_iter(now.iter().filter(is_log).filter(is_new).map(|log| log.term));
     new.sort_unstable();
     // One may have been on its way when its process ended.
     Ok(new.windows(2).any(|pair| pair[0] == pair[1]))

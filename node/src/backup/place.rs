@@ -20,6 +20,8 @@ pub const READS_MAX: usize = 8;
 const TABLE_READS_MAX: usize = 32;
 /// Damage that so many listings show is real.
 const SURVEYS_MAX: usize = 3;
+/// A call that takes longer shows why its request is repeated.
+pub(super) const TROUBLE_LOOK: Duration = Duration::from_secs(1);
 /// Of what a store has answered.
 const ERROR_CHARS_MAX: usize = 500;
 
@@ -58,7 +60,16 @@ impl<E: Env> Place<E> {
     async fn call<T: Send + 'static>(&self, call: impl FnOnce(&dyn Store) -> T + Send + 'static) -> T {
         let store = self.store.clone();
         self.env.store_delay().await;
-        self.env.blocking(move || call(&*store)).await
+        let mut answer = std::pin::pin!(self.env.blocking(move || call(&*store)));
+        let Some(on_failure) = &self.on_failure else { return answer.await };
+        loop {
+            if let Ok(answer) = tokio::time::timeout(TROUBLE_LOOK, &mut answer).await {
+                return answer;
+            }
+            if let Some(trouble) = self.trouble() {
+                on_failure(&trouble);
+            }
+        }
     }
 
     async fn list<T: Send + 'static>(&self, prefix: &str, parse: fn(&str) -> Option<T>) -> Result<Vec<T>> {
@@ -280,6 +291,14 @@ mod tests {
                 assert_eq!(is_written.await.unwrap(), has_grown);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn earlier_objects_that_arrive_late_show_no_writer() {
+        let logs = [0, 1, 2].map(|from| Kind::Log { from, to: from + 1, has_flush: false });
+        let place = place_with(vec![logs[2..].to_vec(), logs.to_vec()]);
+        let known = place.names(name::ROOT).await.unwrap();
+        assert!(!crate::backup::owner::is_written(&place, name::ROOT, &known, Duration::ZERO).await.unwrap());
     }
 
     #[tokio::test]

@@ -8,7 +8,7 @@ use backup::own_terms::OwnTerms;
 use proto::{Now, Offset, lock};
 use replication::feed::{Feed, Keep, Reader, Wake};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -21,8 +21,10 @@ const REPLICA_AHEAD_MS_MAX: u64 = 3_600_000;
 const FOLLOWERS_MAX: usize = 16;
 /// `REPLCONF shoal-backup-term TERM`: the replica has written this term of the backup, and writes no more.
 pub(crate) const TERM_OPTION: &str = "shoal-backup-term";
-/// The auxiliary field of a snapshot that was taken during a term: `TERM OFFSET`.
+/// The auxiliary field that orders a snapshot against the backup (B12): `TERM OFFSET`, or `TERM -` if it is newer than all of that term.
 pub(crate) const POSITION_AUX: &[u8] = b"shoal-backup-position";
+/// The store has no objects of this term, so it counts as older than all.
+const BEFORE_ALL: Term = Term(0);
 
 pub struct BackupState {
     feed: Arc<Feed>,
@@ -33,6 +35,10 @@ pub struct BackupState {
     own_terms: Mutex<Option<OwnTerms>>,
     /// Held while that file is written.
     pub writing_own_terms: Mutex<()>,
+    /// The newest term that this process has found in the store, written there, or heard of from its primary.
+    known_term: Mutex<Option<Term>>,
+    /// No write follows the snapshot that is being saved.
+    pub is_saving_last: AtomicBool,
     /// Terms whose writers have become replicas of this node.
     followers: Mutex<VecDeque<Term>>,
     /// BACKUP TAKEOVER has come, and the backup's task has not carried it out yet.
@@ -171,6 +177,8 @@ impl BackupState {
             clock: Arc::default(),
             own_terms: Mutex::default(),
             writing_own_terms: Mutex::default(),
+            known_term: Mutex::default(),
+            is_saving_last: AtomicBool::new(false),
             followers: Mutex::default(),
             is_takeover_asked: AtomicBool::new(false),
             changed: Notify::new(),
@@ -208,11 +216,25 @@ impl BackupState {
         lock(&self.followers).contains(&term)
     }
 
-    /// The value of [`POSITION_AUX`] for a snapshot at this offset. `None`: the node neither sends nor follows a term.
-    pub fn position(&self, offset: Offset) -> Option<String> {
-        let term =
-            self.kept().as_ref().and_then(|kept| kept.saved.map(|saved| saved.term).or(kept.sender))?;
-        Some(format!("{:016x} {}", term.0, offset.0))
+    pub fn known_term(&self) -> Option<Term> {
+        *lock(&self.known_term)
+    }
+    /// `None`: the store has no term of this shard.
+    pub fn note_term(&self, newest: Option<Term>) {
+        let mut known = lock(&self.known_term);
+        *known = newest.or(*known).or(Some(BEFORE_ALL));
+    }
+
+    /// The value of [`POSITION_AUX`] for a snapshot at this offset. `None`: the node knows of no backup.
+    pub fn position(&self, offset: Offset, is_replica: bool) -> Option<String> {
+        let running =
+            self.kept().as_ref().and_then(|kept| kept.saved.map(|saved| saved.term).or(kept.sender));
+        let logged = self.own_terms().as_ref().and_then(OwnTerms::last_logged);
+        let term = running.or(self.known_term()).or(logged)?;
+        Some(match is_replica || running.is_some() && !self.is_saving_last.load(Ordering::Relaxed) {
+            true => format!("{:016x} {}", term.0, offset.0),
+            false => format!("{:016x} -", term.0),
+        })
     }
 
     /// There is another place, or none.
@@ -275,6 +297,7 @@ impl BackupState {
         }
         self.feed.raise_stamp(saved.stamp + 1);
         self.report().restorable = Some(saved.stamp);
+        self.note_term(Some(saved.term));
         // Marks before the first of these were not noted, so the stream is kept from there.
         let mut guard = self.kept();
         let kept = guard.get_or_insert_with(|| self.keep_from_end());

@@ -4,7 +4,7 @@
 use super::admission::Admission;
 use super::logs::{self, Cuts, Heartbeats};
 use super::owner::{self, Identity};
-use super::place::{Place, Sealed};
+use super::place::{Place, Sealed, TROUBLE_LOOK};
 use super::state::{Kept, Phase};
 use super::{LOOK, bases, retention};
 use crate::config::backup::Settings;
@@ -26,8 +26,6 @@ use tokio::sync::Notify;
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(20));
 /// A call that takes longer is shown as failing.
 const SLOW: Duration = Duration::from_secs(15);
-/// A call that takes longer shows why its request is repeated.
-const TROUBLE_LOOK: Duration = Duration::from_secs(1);
 /// Between two looks at who owns the place.
 pub const OWNER_LOOK: Duration = Duration::from_secs(60);
 
@@ -73,6 +71,11 @@ pub struct Sender<'a, E: Env> {
     pub cuts: Cuts,
     /// The newest whole base, and the newest of those that the log has reached.
     pub newest_base: Cell<Option<Base>>,
+    /// The offset and the stamp of the base that is under way, and those up to which the store has this term's log.
+    pub begun_base: Cell<Option<(u64, Stamp)>>,
+    pub logged: Cell<(u64, Stamp)>,
+    /// More than `backup-buffer` has waited, so the log has ended.
+    has_overflowed: Cell<bool>,
     /// The log is sent up to this offset without waiting for the interval.
     pub awaited_offset: Cell<u64>,
     /// There is a new base, or the log has stood still for so long that another may have taken the place.
@@ -118,6 +121,9 @@ pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settin
         settings,
         cuts: Cuts::default(),
         newest_base,
+        begun_base: Cell::default(),
+        logged: Cell::default(),
+        has_overflowed: Cell::default(),
         awaited_offset: Cell::new(0),
         is_look_due: Notify::new(),
         unchecked: RefCell::default(),
@@ -146,7 +152,8 @@ impl<E: Env> Sender<'_, E> {
                 }
             }
             if state.limit(self.settings.borrow().buffer_bytes) {
-                return self.note_gap("more than backup-buffer has waited for the store");
+                self.note_gap("more than backup-buffer has waited for the store");
+                self.has_overflowed.set(true);
             }
             // Several small steps back may add up.
             if shared.feed.stamp() > self.now() + AHEAD_MS_MAX && !shared.env.lacks_rule("B10") {
@@ -155,12 +162,21 @@ impl<E: Env> Sender<'_, E> {
             logs::tell_new_replicas(self, &mut replicas);
             match self.kept(|_| ()) {
                 Some(()) => self.cuts.add(shared),
-                None if self.has_stream.get() => return,
+                None if self.is_finishing_base() => {}
+                None if self.has_stream.get() || self.has_overflowed.get() => return,
                 None => {}
             }
             let pause = shared.env.until_next(LOOK).min(self.settings.borrow().interval);
             _ = tokio::time::timeout(pause, state.changed.notified()).await;
         }
+    }
+
+    /// A term's first base is finished after an overflow, if the log has passed it. Otherwise a store that is always too slow gets no moment.
+    fn is_finishing_base(&self) -> bool {
+        let (offset, stamp) = self.logged.get();
+        self.has_overflowed.get()
+            && self.newest_base.get().is_none()
+            && self.begun_base.get().is_some_and(|base| base.0 <= offset && base.1 <= stamp)
     }
 
     pub fn note_gap(&self, why: &str) {
@@ -206,6 +222,7 @@ impl<E: Env> Sender<'_, E> {
         let shared = self.shared;
         let first = target.place.seal(begin.to_string(), Vec::new()).await;
         self.put("log", target, begin, &first).await;
+        shared.backup.note_term(Some(self.term));
         if parent.is_none() {
             *shared.backup.kept() = Some(Kept { sender: Some(self.term), ..shared.backup.keep_from_end() });
             self.has_stream.set(true);
@@ -215,9 +232,13 @@ impl<E: Env> Sender<'_, E> {
             self.settings.borrow().access.place,
             if parent.is_some() { "goes on" } else { "begins with a base" }
         );
+        let send_log = async {
+            logs::send(self, target, parent).await;
+            self.until(|| !self.is_finishing_base()).await;
+        };
         tokio::select! {
             biased;
-            _ = logs::send(self, target, parent) => {}
+            () = send_log => {}
             never = bases::send(self, target) => match never {},
             () = self.watch_place(target, begin, &first) => {}
             never = self.watch_neighbour(target) => match never {},

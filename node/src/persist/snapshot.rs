@@ -440,7 +440,9 @@ impl File {
         {
             aux.push((load::TERM_AUX, term.into_bytes()));
         }
-        if let Some(position) = shared.backup.position(start.offset) {
+        if let Some(position) =
+            shared.backup.position(start.offset, shared.state.is_replica.load(Ordering::Relaxed))
+        {
             aux.push((crate::backup::state::POSITION_AUX, position.into_bytes()));
         }
         aux.push((b"aof-base", text(request.is_log_base as u64)));

@@ -3,8 +3,8 @@
 use super::newer;
 use super::scratch::Scratch;
 use super::{
-    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, fetch, leaves_it_to_regions, show_waiting,
-    shown_progress, wait_after,
+    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, fetch, leaves_it_to_regions, shown_progress,
+    wait_after,
 };
 use crate::backup::bases::Temporary;
 use crate::backup::owner::{self, Identity, unusable};
@@ -16,12 +16,9 @@ use backup::plan::Backup;
 use backup::{Error, Result, Stamp, moment};
 use regions::Registry;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A server that saves nothing notes here the `restore-at` that it has gone back to, and where its backup ended then.
 const RESTORED_FILE: &str = "restored-at";
-/// Between two attempts to read one object.
-const READ_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -90,6 +87,7 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
     let (mut wish, env) = (Wish::of(shared).expect("it is set"), &shared.env);
     if has_files {
         let is_outdated = match newer::doubtful_snapshot(shared, &wish).await? {
+            Some(_) if env.lacks_rule("B12") => false,
             Some(snapshot) => newer::is_backup_newer(shared, &wish, snapshot, None).await?,
             None => false,
         };
@@ -99,12 +97,14 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
         }
         (wish.moment, wish.request.expiry) = (Moment::End, Expiry::Keep);
     }
-    let node = shared.clone();
-    let place = wish.open(env).await?.waiting(move |error| {
-        show_waiting(&node, error);
-        READ_PAUSE
-    });
-    let backup = place.survey().await?;
+    let place = wish.open(shared).await?;
+    let mut backup = place.survey().await?;
+    if has_files {
+        // The place may have gone to another server since.
+        let id = Identity::default().id(shared).await?;
+        let own = place.owners().await?.into_iter().rfind(|owner| owner.id == id);
+        backup.shards.retain(|home, _| own.is_some_and(|own| home.number <= own.number));
+    }
     let is_repeated = wish.is_own_place() && shared.settings().saves_nothing();
     if is_repeated && has_gone_on(shared, &place, &backup, wish.moment).await? {
         tracing::warn!(
@@ -115,7 +115,7 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
     let plan = wish.plan(shared, &backup).await?;
     let inherit = async {
         let mut failures = 0;
-        while wish.is_own_place() {
+        while wish.is_own_place() && !has_files {
             match wish.inherit(&place, &backup, Identity::default().id(shared).await?).await {
                 Err(error @ Error::Store(_)) => wait_after(shared, &error, &mut failures).await,
                 result => return result,

@@ -174,7 +174,7 @@ async fn step_again<E: Env>(
     set_pending(shared, is_begun || *has_lost_data).await?;
     let Some(shard) = shard.filter(|_| status.has_lease) else { return Ok(()) };
     if is_begun {
-        aside(shared, async move |shared| restore(&shared, &topology, shard, None).await).await?;
+        restore_while_primary(shared, topology, shard, None).await?;
         shared.changes.feeds.interrupt();
         set(shared, again_setting(shard), None).await?;
     } else if *has_lost_data {
@@ -213,9 +213,8 @@ async fn step<E: Env>(shared: &Arc<Shared<E>>, has_lost_data: &mut bool) -> Resu
         None if leads => set(shared, MOMENT.into(), Some(&choose(shared, &topology).await?)).await,
         Some(moment) if !is_done(shard) && topology.has_slots(shard) => {
             if is_pending {
-                let (moment, topology) = (Moment::parse(moment).map_err(Error::Local)?, topology.clone());
-                aside(shared, async move |shared| restore(&shared, &topology, shard, Some(moment)).await)
-                    .await?;
+                let moment = Moment::parse(moment).map_err(Error::Local)?;
+                restore_while_primary(shared, topology.clone(), shard, Some(moment)).await?;
                 *has_lost_data = false;
             }
             set(shared, done_setting(shard), Some("yes")).await
@@ -232,7 +231,7 @@ async fn choose<E: Env>(shared: &Arc<Shared<E>>, topology: &Topology) -> Result<
     let id = proto::NodeId(topology.cluster.0);
     let choose = async move |shared: Arc<Shared<E>>| {
         let wish = Wish::of(&shared).expect("it is set");
-        let place = wish.open(&shared.env).await?;
+        let place = wish.open(&shared).await?;
         let backup = place.survey().await?;
         let plan = wish.plan(&shared, &backup).await?;
         wish.inherit(&place, &backup, id).await?;
@@ -248,6 +247,26 @@ async fn choose<E: Env>(shared: &Arc<Shared<E>>, topology: &Topology) -> Result<
     aside(shared, choose).await
 }
 
+/// A restore may wait for the store for long. It is given up when another node succeeds this one, since that restores and takes writes.
+async fn restore_while_primary<E: Env>(
+    shared: &Arc<Shared<E>>,
+    topology: Arc<Topology>,
+    shard: ShardId,
+    at: Option<Moment>,
+) -> Result<()> {
+    let epoch = topology.shard(shard).map(|shard| shard.epoch);
+    let is_replaced = async {
+        while shared.topology.load_full().and_then(|now| Some(now.shard(shard)?.epoch)) == epoch {
+            tokio::time::sleep(shared.env.until_next(LOOK)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = is_replaced => Err(Error::Local("The shard has had a failover during the restore".into())),
+        result = aside(shared, async move |shared| restore(&shared, &topology, shard, at).await) => result,
+    }
+}
+
 /// `at`: the moment of the whole cluster. Without one the shard is restored alone, from its own backup as far as that goes.
 async fn restore<E: Env>(
     shared: &Arc<Shared<E>>,
@@ -256,7 +275,7 @@ async fn restore<E: Env>(
     at: Option<Moment>,
 ) -> Result<()> {
     let wish = Wish::of(shared).expect("it is set");
-    let place = wish.open(&shared.env).await?;
+    let place = wish.open(shared).await?;
     let mut backup = place.survey().await?;
     let own = place.owners().await?.into_iter().rfind(|owner| owner.id.0 == topology.cluster.0);
     let plan = match at {

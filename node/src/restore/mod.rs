@@ -30,10 +30,13 @@ use backup::name::{self, Name, OwnerId};
 use backup::plan::{Backup, Plan};
 use backup::{Error, Result};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A node has this file from its first start until `restore-from` has filled it, so that a crash in between is no empty start.
 const PENDING_FILE: &str = "restore-pending";
 const TEMPORARY_PREFIX: &str = "temp-restore-";
+/// Between two attempts to read one object.
+const READ_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the directives `restore-*` ask for.
 struct Wish {
@@ -65,8 +68,13 @@ impl Wish {
         }
     }
 
-    async fn open<E: Env>(&self, env: &E) -> Result<Place<E>> {
-        Place::open(env, &self.access, self.is_own_place()).await
+    /// Reads of this place wait for the store, so that a restore goes on with the object that has failed.
+    async fn open<E: Env>(&self, shared: &Arc<Shared<E>>) -> Result<Place<E>> {
+        let node = shared.clone();
+        Ok(Place::open(&shared.env, &self.access, self.is_own_place()).await?.waiting(move |error| {
+            show_waiting(&node, error);
+            READ_PAUSE
+        }))
     }
 
     /// The place has no moment. That is a first start only for a node that is to write there, and has not lost what it wrote.
@@ -166,7 +174,7 @@ fn shown_progress<E: Env>(shared: &Arc<Shared<E>>) -> Progress {
 async fn wait_after<E: Env>(shared: &Shared<E>, error: &Error, failures: &mut u32) {
     show_waiting(shared, error);
     *failures = (*failures + 1).min(7);
-    tokio::time::sleep(std::time::Duration::from_millis(100 << *failures)).await;
+    tokio::time::sleep(Duration::from_millis(100 << *failures)).await;
 }
 
 fn show_waiting<E: Env>(shared: &Shared<E>, error: &Error) {

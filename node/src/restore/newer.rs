@@ -6,6 +6,7 @@ use crate::backup::owner::{self, ID_FILE, Identity, unusable};
 use crate::backup::state::POSITION_AUX;
 use crate::env::Env;
 use crate::shared::Shared;
+use backup::catalogue::Catalogue;
 use backup::name::{OwnerId, SINGLE, Term};
 use backup::own_terms::Writer;
 use backup::{Error, Result, Stamp};
@@ -21,8 +22,8 @@ const OLDER_SUFFIX: &str = ".before-restore";
 /// What the head of an RDB file says of its age.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Snapshot {
-    /// `None`: it was saved outside of a term, or by another program.
-    position: Option<(Term, u64)>,
+    /// Without an offset it is newer than all of the term. `None`: it was saved without a backup, or by an earlier release.
+    position: Option<(Term, Option<u64>)>,
     /// Its field `ctime`, which has whole seconds.
     saved_ms: Option<Stamp>,
 }
@@ -50,16 +51,14 @@ pub(super) async fn doubtful_snapshot<E: Env>(
         return Ok(None);
     }
     let snapshot = read_head(shared).await?;
-    let end =
-        own.last().filter(|_| own.followed.is_none()).and_then(|last| Some((last.term, last.end_offset?)));
-    let is_final =
-        snapshot.position.zip(end).is_some_and(|(saved, end)| saved.0 == end.0 && saved.1 >= end.1);
+    let is_final = own.followed.is_none()
+        && own.last_logged().is_some_and(|last| snapshot.position == Some((last, None)));
     Ok((!is_final).then_some(snapshot))
 }
 
 /// `member`: the ids of the node's cluster and shard. `Err(Error::Store)`: the node has to wait for the store.
 pub(super) async fn is_backup_newer<E: Env>(
-    shared: &Shared<E>,
+    shared: &Arc<Shared<E>>,
     wish: &Wish,
     snapshot: Snapshot,
     member: Option<(OwnerId, ShardId)>,
@@ -80,12 +79,12 @@ pub(super) async fn is_backup_newer<E: Env>(
 }
 
 async fn compare<E: Env>(
-    shared: &Shared<E>,
+    shared: &Arc<Shared<E>>,
     wish: &Wish,
     snapshot: Snapshot,
     member: Option<(OwnerId, ShardId)>,
 ) -> Result<bool> {
-    let place = wish.open(&shared.env).await?;
+    let place = wish.open(shared).await?;
     let backup = place.survey().await?;
     wish.check_first_start(shared, &backup).await?;
     let (id, shard) = match member {
@@ -93,23 +92,26 @@ async fn compare<E: Env>(
         None => (Identity::default().id(shared).await?, SINGLE),
     };
     let owners = place.owners().await?;
-    if owners.last().is_none_or(|owner| owner.id != id) {
-        return Ok(false);
-    }
     let is_own = |number: u32| owners.iter().any(|owner| owner.number == number && owner.id == id);
-    let mut homes = backup.shards.iter().rev().filter(|(home, _)| home.shard == shard && is_own(home.number));
-    let Some((objects, (log, since))) =
-        homes.find_map(|(_, objects)| Some((objects, objects.newest_restorable()?)))
-    else {
+    let homes = backup.shards.iter().filter(|(home, _)| home.shard == shard && is_own(home.number));
+    let homes = Vec::from_iter(homes.map(|(_, objects)| objects));
+    shared.backup.note_term(homes.last().and_then(|objects| objects.last_term()));
+    let restorable = |(at, objects): (usize, &&Catalogue)| Some((at, objects.newest_restorable()?));
+    let Some((at, (log, since))) = homes.iter().enumerate().rev().find_map(restorable) else {
         return Ok(false);
     };
+    let (objects, mut later) = (homes[at], homes[at + 1..].iter().flat_map(|objects| objects.names()));
+    if snapshot.position.is_some_and(|(term, _)| later.any(|name| name.term == term)) {
+        return Ok(false);
+    }
     // A single server does not load what a copy of it has written.
     let own = owner::own_terms(shared).await?;
     if member.is_none() && own.writer_of(log.term, log.stamp) == Writer::Other {
         return Ok(false);
     }
     Ok(match (snapshot.position, snapshot.saved_ms) {
-        (Some((term, offset)), _) => objects.is_beyond(term, offset),
+        (Some((term, Some(offset))), _) => objects.is_beyond(term, offset),
+        (Some((term, None)), _) => objects.is_beyond_term(term),
         // An earlier release has written both. If it was shut down, it has saved after its last upload.
         (None, Some(saved_ms)) if own.last().is_none() => saved_ms + 1000 < log.stamp,
         (None, Some(saved_ms)) => saved_ms <= since,
@@ -151,7 +153,7 @@ async fn read_head<E: Env>(shared: &Shared<E>) -> Result<Snapshot> {
     Ok(snapshot)
 }
 
-fn position(text: &str) -> Option<(Term, u64)> {
+fn position(text: &str) -> Option<(Term, Option<u64>)> {
     let (term, offset) = text.split_once(' ')?;
-    Some((Term(u64::from_str_radix(term, 16).ok()?), offset.parse().ok()?))
+    Some((Term(u64::from_str_radix(term, 16).ok()?), offset.parse().ok()))
 }

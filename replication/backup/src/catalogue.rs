@@ -117,8 +117,13 @@ impl Catalogue {
         let chain = self.chain(newest);
         match self.terms[newest].term == term || chain.begins.iter().any(|begin| begin.term == term) {
             true => chain.logs.last().is_some_and(|log| offset < log.offsets().1),
-            false => !self.terms[newest..].iter().any(|later| later.term == term),
+            false => self.is_beyond_term(term),
         }
+    }
+    /// Whether a restore gives the state of a later term than this one.
+    pub fn is_beyond_term(&self, term: Term) -> bool {
+        self.newest_restorable_term()
+            .is_some_and(|newest| self.terms[newest..].iter().all(|later| later.term != term))
     }
     /// One for each term, the oldest first.
     fn chains(&self) -> impl Iterator<Item = Chain> {

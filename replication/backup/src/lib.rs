@@ -1,4 +1,4 @@
-//! Continuous backup: its formats, and the choice of the objects that a restore needs. `docs/protocol.md` has the rules B1 to B11.
+//! Continuous backup: its formats, and the choice of the objects that a restore needs. `docs/protocol.md` has the rules B1 to B12.
 //!
 //! A primary writes snapshots (*bases*) and its replication stream (the *log*) to a bucket or a directory (the *place*). Marks in the
 //! stream give each write a *stamp*: the wall clock in ms. One primary's time of writing is a *term*.

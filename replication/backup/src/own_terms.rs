@@ -74,16 +74,25 @@ impl OwnTerms {
             || self.terms.iter().any(|own| own.location == location && own.stamp_max > 0)
     }
 
-    /// The store's newest term counts as the node's own from now on, up to the stamp. The store may never get the term that begins.
+    /// The newest term of which the store has a log.
+    pub fn last_logged(&self) -> Option<Term> {
+        self.terms.iter().rfind(|own| own.stamp_max > 0).map(|own| own.term)
+    }
+
+    /// Another's term counts as the node's own from now on, up to the stamp.
+    pub fn succeed(&mut self, term: Term, location: String, stamp_max: Stamp) {
+        match self.terms.iter_mut().find(|own| own.term == term) {
+            Some(own) if self.followed.is_none() && own.end_offset.is_some() => {}
+            Some(own) => own.stamp_max = stamp_max,
+            None => self.terms.push(OwnTerm { term, stamp_max, end_offset: None, location }),
+        }
+        self.followed = None;
+    }
+
+    /// `predecessor` is the store's newest term, with a bound of its stamps. The store may never get the term that begins.
     pub fn begin(&mut self, term: Term, location: String, predecessor: Option<(Term, Stamp)>) {
         if let Some((term, stamp_max)) = predecessor {
-            match self.terms.iter_mut().find(|own| own.term == term) {
-                Some(own) if self.followed.is_none() && own.end_offset.is_some() => {}
-                Some(own) => own.stamp_max = stamp_max,
-                None => {
-                    self.terms.push(OwnTerm { term, stamp_max, end_offset: None, location: location.clone() })
-                }
-            }
+            self.succeed(term, location.clone(), stamp_max);
         }
         while self.terms.len() >= TERMS_MAX {
             self.terms.remove(usize::from(predecessor.is_some_and(|(term, _)| term == self.terms[0].term)));
