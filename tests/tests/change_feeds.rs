@@ -73,7 +73,11 @@ fn entries_that_wait_survive_each_kind_of_restart() {
             server.client().ok(line);
         }
         eventually("the rewrite ends", || server.info("aof_rewrite_in_progress") == "0");
-        server.kill();
+        match save {
+            // A crash would add a gap.
+            "SAVE" => server.shut_down(save),
+            _ => server.kill(),
+        }
         server.start_again();
         waits_for_state(&server, "state=failing");
         assert!(server.info("change_feed0").contains("last_error=WRONGTYPE"));
@@ -88,10 +92,10 @@ fn entries_that_wait_survive_each_kind_of_restart() {
 fn a_key_that_has_expired_in_a_snapshot_gives_its_entry() {
     let mut server =
         Server::shoal(&["--enable-debug-command", "yes", "--change-feeds", "stream s events x values 9"]);
-    for line in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET a 1 PX 1", "SAVE"] {
+    for line in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET a 1 PX 1"] {
         server.client().ok(line);
     }
-    server.kill();
+    server.shut_down("SAVE");
     server.start_again();
     assert_eq!(entries(&mut server.client(), "s", 1, "event key value"), ["expired a 1"]);
 }
@@ -141,6 +145,20 @@ fn a_redis_replica_has_the_stream() {
     redis.catch_up(&primary);
     primary.run("INCR a");
     assert_eq!(entries(&mut redis.client(), "s", 2, "n value"), counted(2));
+}
+
+#[test]
+fn a_start_from_a_snapshot_gives_a_gap_only_after_a_crash() {
+    let mut server = Server::shoal(&["--change-feeds", "stream s", "--save", "3600 1"]);
+    server.run("INCR a");
+    entries(&mut server.client(), "s", 1, "n");
+    server.shut_down("");
+    server.start_again();
+    server.run("INCR a");
+    assert_eq!(entries(&mut server.client(), "s", 2, "event"), ["incrby", "incrby"]);
+    server.kill();
+    server.start_again();
+    assert_eq!(entries(&mut server.client(), "s", 2, "event lost"), ["incrby", "gap -1"]);
 }
 
 #[test]
@@ -385,4 +403,27 @@ fn a_feed_needs_the_rights_to_its_database_and_its_stream() {
     other.ok("ACL SETUSER other on nopass %R~* +config|set");
     other.ok("AUTH other x");
     assert!(set_feeds(&mut other, "").ends_with("must be allowed XADD there"));
+}
+
+#[test]
+#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
+fn a_feed_of_the_last_release_goes_on_without_a_gap() {
+    let old = crate::versions::earlier_release();
+    for appendonly in ["yes", "no"] {
+        let args = ["--appendonly", appendonly, "--change-feeds", "stream s match a values 9"];
+        let mut server = Server::start_binary(&old, &args);
+        server.run("INCR a");
+        entries(&mut server.client(), "s", 1, "n");
+        // Each release leaves an entry in its outbox for the other.
+        for (binary, count) in [(tests::server::shoal_binary(), 3), (&*old, 5)] {
+            for line in ["RENAME s aside", "SET s blocked", "INCR a"] {
+                server.client().ok(line);
+            }
+            server.shut_down("SAVE");
+            server.restart_as(binary, &args);
+            server.run("RENAME aside s");
+            server.run("INCR a");
+            assert_eq!(entries(&mut server.client(), "s", count, "n value"), counted(count));
+        }
+    }
 }

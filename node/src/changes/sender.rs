@@ -2,6 +2,7 @@
 
 use super::removed::Removed;
 use super::round::{Couriers, Load, Owner, has_failed, owner_of};
+use super::unsaved::Unsaved;
 use crate::env::Env;
 use crate::replica::survive::{Instant, is_serving};
 use crate::shared::Shared;
@@ -41,9 +42,10 @@ pub(super) async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let (state, couriers) = (&shared.changes, Rc::new(Couriers::new(&shared)));
     let mut sender = Sender { shared: shared.clone(), couriers, paused_until: Mono(0), was_hindered: false };
     let (mut gate, mut removed) = (shared.engine.keyspace.gate().register(), Removed::default());
-    let mut next_look = Mono(0);
+    let (mut next_look, mut unsaved) = (Mono(0), Unsaved::begin(&shared).await);
     while !state.is_stopped.load(Ordering::Relaxed) {
         state.feeds.await_news();
+        unsaved.look(&shared);
         let (now, is_room_wanted) = (shared.env.now().mono, state.feeds.is_room_wanted());
         if state.feeds.is_on() && (is_room_wanted || now >= next_look) {
             sender.couriers.look_at_streams();

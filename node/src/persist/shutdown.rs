@@ -547,8 +547,12 @@ fn last_save<E: Env>(
         return true;
     }
     tracing::info!("Saving the final RDB snapshot before exiting.");
-    match save_rdb_exclusive(shared, claim, closed, turn) {
+    shared.backup.is_saving_last.store(true, Ordering::Relaxed);
+    let saved = save_rdb_exclusive(shared, claim, closed, turn);
+    shared.backup.is_saving_last.store(false, Ordering::Relaxed);
+    match saved {
         Ok(_) => {
+            crate::changes::unsaved::note_saved(shared);
             tracing::info!("DB saved on disk");
             true
         }

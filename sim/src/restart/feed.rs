@@ -1,6 +1,7 @@
 //! A change feed of the keys that are written all the time: whatever an end has cost, each write that is left has its entry, once.
+//! Only an end without a snapshot or an append-only file gives a gap.
 
-use super::plan::Plan;
+use super::plan::{End, Files, Plan};
 use crate::city::client::{Answer, Client};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,6 +17,7 @@ pub(super) fn is_in(plan: &Plan) -> bool {
 
 /// Nobody has written for some time. Each of these keys has a slot of its own.
 pub(super) async fn check(
+    plan: &Plan,
     ip: IpAddr,
     client: &mut Client,
     keys: impl Iterator<Item = String>,
@@ -24,7 +26,13 @@ pub(super) async fn check(
         return Err("feed: its stream cannot be read".into());
     };
     let mut last = BTreeMap::<String, (i64, String)>::new();
+    let is_unsaved = |end: End| plan.files == Files::Snapshots && !matches!(end, End::ShutDown("" | "SAVE"));
+    let mut gaps_left = plan.lives.iter().filter(|life| is_unsaved(life.end)).count();
     for entry in FeedEntry::all_of(&stream) {
+        if entry.number("slot") == Some(-1) && gaps_left > 0 {
+            gaps_left -= 1;
+            continue;
+        }
         let (number, value) = last.entry(entry.text("key")).or_default();
         (*number, *value) = (*number + 1, entry.text("value"));
         if entry.number("n") != Some(*number) {

@@ -317,7 +317,7 @@ async fn administer(ip: IpAddr, plan: &Plan, env: &SimEnv, stage: &Rc<Stage>, wo
         if feed::is_in(plan) {
             let keys =
                 (0..KEYS).map(|number| format!("key:{number}")).chain(["left", "right"].map(String::from));
-            feed::check(ip, &mut client, keys).await.unwrap_or_else(|why| stage.fail(why));
+            feed::check(plan, ip, &mut client, keys).await.unwrap_or_else(|why| stage.fail(why));
         }
         if let Some(workload) = workload {
             check(workload, may_lose, begun_ms, stage).await;

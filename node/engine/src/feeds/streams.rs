@@ -79,7 +79,7 @@ fn look_at(context: &mut ExecContext, feeds: &Feeds, feed: &ChangeFeed, part: u1
     let guard = keyspace.lock(*slot)?;
     let entry = guard.db(feed.id.db).get(key, keyspace.hash(key));
     let look = |stream: &Stream| Look {
-        bytes: stream.log.heap_bytes(),
+        bytes: trim::bytes(stream),
         begins_acknowledged: trim::begins_acknowledged(stream),
         lacks_gap: feed.lacks_gap(part, stream),
     };

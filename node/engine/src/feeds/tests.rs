@@ -465,6 +465,17 @@ fn values_give_way_before_unread_entries_and_those_before_writes() {
 }
 
 #[test]
+fn a_group_that_never_acknowledges_gets_a_gap_and_fills_no_memory() {
+    let (mut node, _) = short_of_memory(1_000_000, &["g"]);
+    let mut has_gap = false;
+    for _ in 0..100 {
+        node.write("INCR a", 1000);
+        has_gap |= node.runner.run("XREADGROUP GROUP g stuck STREAMS feed >").contains("gap");
+    }
+    assert!(has_gap && node.runner.engine.keyspace.used_bytes() < 5 << 20);
+}
+
+#[test]
 fn a_full_server_refuses_writes_and_still_delivers_entries() {
     let (mut node, line) = short_of_memory(100_000, &["g"]);
     node.write(&line, 1);

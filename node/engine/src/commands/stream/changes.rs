@@ -1,10 +1,11 @@
-//! CHANGES APPLY: adds a batch of a change feed to its stream. It is a write like any other, and is replayed as XADD, XTRIM and XDEL,
+//! CHANGES APPLY: adds a batch of a change feed to its stream. It is a write like any other, and is replayed as XADD, XTRIM, XDEL and XACK,
 //! with a piece for the positions (C4).
 //!
 //! It runs when memory is full too, because it keeps the stream within its own limits.
 
 use super::add::{xadd, xtrim};
 use super::delete::xdel;
+use super::group::xack;
 use crate::commands::collection::held;
 use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::execute::locks::Place;
@@ -105,6 +106,8 @@ fn open_stream(cx: &mut Cx, key: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
+type Run = fn(&mut Cx) -> Result<(), Error>;
+
 struct Receiver<'r, 'a, 'g> {
     cx: &'r mut Cx<'a, 'g>,
     key: &'a [u8],
@@ -147,7 +150,7 @@ impl Receiver<'_, '_, '_> {
     }
 
     fn stream_bytes(&mut self) -> Result<usize, Error> {
-        self.look(|stream| stream.log.heap_bytes())
+        self.look(trim::bytes)
     }
 
     fn add_batch(&mut self, batch: &Batch<'_>) -> Result<(), Error> {
@@ -273,7 +276,11 @@ impl Receiver<'_, '_, '_> {
         let (mut gaps, mut behind) = (lock(&state.gaps).clone(), BTreeSet::new());
         let readers = self.look(|stream| trim::readers(stream, maxlen))?;
         while let ids @ [.., last] = &self.next_oldest(limits, &mut gaps)?[..] {
-            behind.extend(readers.iter().filter(|(_, read)| read < last).map(|(reader, _)| reader));
+            for (reader, read) in &readers {
+                if self.drop_pending(reader, *last)? || read < last {
+                    behind.insert(reader);
+                }
+            }
             let read = readers.iter().map(|(_, read)| *read).min().unwrap_or(StreamId::MAX);
             let unread = ids.iter().filter(|id| **id > read).count();
             self.feed.tally.count_loss(&self.feed.tally.trimmed, unread as u64, self.cx.keys.now_ms);
@@ -287,6 +294,16 @@ impl Receiver<'_, '_, '_> {
         }
         *lock(&state.gaps) = gaps;
         Ok(())
+    }
+
+    /// A group that never sends XACK would otherwise fill the memory. Returns whether it had such entries, up to `last`.
+    fn drop_pending(&mut self, reader: &Reader, last: StreamId) -> Result<bool, Error> {
+        let Some(group) = reader else { return Ok(false) };
+        let ids = self.look(|stream| trim::pending(stream, group, last))?;
+        if !ids.is_empty() {
+            self.run_with_ids(xack, &[b"XACK", self.key, group], &ids)?;
+        }
+        Ok(!ids.is_empty())
     }
 
     /// Forgets the gaps that are read or gone too.
@@ -307,15 +324,18 @@ impl Receiver<'_, '_, '_> {
             self.run(xtrim, &[b"XTRIM", self.key, b"MAXLEN", (len - first).to_string().as_bytes()])?;
         }
         if first < ids.len() {
-            let texts = Vec::from_iter(ids[first..].iter().map(|id| id.text()));
-            let head: [&[u8]; 2] = [b"XDEL", self.key];
-            self.run(xdel, &Vec::from_iter(head.into_iter().chain(texts.iter().map(|text| &text[..]))))?;
+            self.run_with_ids(xdel, &[b"XDEL", self.key], &ids[first..])?;
         }
         Ok(())
     }
 
+    fn run_with_ids(&mut self, command: Run, head: Args, ids: &[StreamId]) -> Result<(), Error> {
+        let texts = Vec::from_iter(ids.iter().map(|id| id.text()));
+        self.run(command, &Vec::from_iter(head.iter().copied().chain(texts.iter().map(|text| &text[..]))))
+    }
+
     /// Runs a command on the stream, and replays it.
-    fn run(&mut self, command: fn(&mut Cx) -> Result<(), Error>, args: Args) -> Result<(), Error> {
+    fn run(&mut self, command: Run, args: Args) -> Result<(), Error> {
         let Cx { keys, out, rng, .. } = &mut *self.cx;
         let start = out.len();
         let mut inner = Cx::new(args, keys, out, rng, Waiting::Refused);

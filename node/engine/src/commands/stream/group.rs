@@ -289,7 +289,7 @@ pub const XACK: Command = Command {
     run: Handler::Keys(xack),
     ..BASE
 };
-fn xack(cx: &mut Cx) -> Result<(), Error> {
+pub(super) fn xack(cx: &mut Cx) -> Result<(), Error> {
     let (key, name) = (cx.args[1], cx.args[2]);
     if !has_group(cx, key, name)? {
         cx.out.int(0);
