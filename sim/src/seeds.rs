@@ -21,9 +21,9 @@ pub struct Seeds {
 }
 
 /// Rules that can be taken out of whole nodes.
-const MUTATIONS: [&str; 25] = [
-    "B1", "B2", "B3", "B4", "B5", "B6", "B7", "B8", "C1", "C2", "C3", "C4", "C5", "C6", "F2", "F3", "F4",
-    "F10", "F12", "F16", "F17", "M3", "Q1", "Q2", "R6",
+const MUTATIONS: [&str; 29] = [
+    "B1", "B2", "B3", "B4", "B5", "B6", "B7", "B8", "B9", "B10", "B12", "C1", "C2", "C3", "C4", "C5", "C6",
+    "C7", "F2", "F3", "F4", "F10", "F12", "F16", "F17", "M3", "Q1", "Q2", "R6",
 ];
 
 impl Seeds {

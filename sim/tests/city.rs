@@ -253,6 +253,17 @@ fn failovers_and_slot_moves_do_not_break_the_window_of_a_backup() {
 
 #[test]
 #[ignore = "a step of .ci/long"]
+fn a_drill_that_takes_the_backup_and_a_start_from_an_old_file_are_noticed() {
+    for (rule, finding) in [("B9", "writes the backup"), ("B12", "has started with")] {
+        let finds =
+            |seed: &u64| sim::city::run_drills(*seed, Some(rule)).is_err_and(|why| why.contains(finding));
+        let seed = (1..=12).find(finds).unwrap_or_else(|| panic!("{rule} is not missed"));
+        assert_eq!(sim::city::run_drills(seed, None), Ok(()));
+    }
+}
+
+#[test]
+#[ignore = "a step of .ci/long"]
 fn a_backup_that_follows_each_jump_of_the_clock_is_noticed() {
     let plan = backup_plan(3, Durability::Async, move_slots);
     assert_eq!(run_with_backup(&plan, true).0.failures, [""; 0]);

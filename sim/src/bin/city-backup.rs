@@ -1,8 +1,9 @@
 //! `cargo run -p sim --profile sim --bin city-backup -- [--seeds N] [--seed S] [--everything | --plain] [--mutation B4] [--tell]`
 //!
-//! As `city`, with a continuous backup to a store that fails. Moments of each run are restored and judged.
+//! As `city`, with a continuous backup to a store that fails. Moments of each run are restored and judged. Each seed then
+//! takes a single server through restarts, drills and copies.
 
-use sim::city::{Plan, run_with_backup};
+use sim::city::{Plan, run_drills, run_with_backup};
 use sim::seeds::Seeds;
 
 fn main() {
@@ -14,7 +15,8 @@ fn main() {
             Some(false) => Plan::plain(seed),
         };
         let plan = Plan { is_told: seeds.is_told, mutation: seeds.mutation, ..drawn };
-        let (report, coverage) = run_with_backup(&plan, true);
+        let (mut report, coverage) = run_with_backup(&plan, true);
+        report.failures.extend(run_drills(seed, seeds.mutation).err());
         println!(
             "seed {seed}: {} faults, {:.1} simulated s, {coverage:?}",
             report.faults,

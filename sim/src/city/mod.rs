@@ -25,7 +25,7 @@ mod stranger;
 mod workload;
 
 #[doc(hidden)]
-pub use backup::{BackupCoverage, run_with_backup};
+pub use backup::{BackupCoverage, run_drills, run_with_backup};
 pub use everything::{Beside, Everything, Operation};
 pub use feed::Feed;
 pub use flash::{Flash, FlashFault};

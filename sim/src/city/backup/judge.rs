@@ -21,7 +21,7 @@ const MOMENTS_MAX: usize = 8;
 /// The resolution of stamps, and what a transaction adds.
 const TICK_MS: u64 = 11;
 
-type Keys = BTreeMap<Vec<u8>, Record>;
+pub(super) type Keys = BTreeMap<Vec<u8>, Record>;
 
 pub(super) struct Judge<'a> {
     pub archive: &'a Archive,
@@ -137,14 +137,17 @@ impl Judge<'_> {
 }
 
 fn balances(keys: &Keys, round: u64) -> Vec<i64> {
-    let balance = |record: &Record| match record.value.as_ref() {
-        storage::ValueRef::Str(text) => engine::text::number::parse_i64(text),
-        _ => None,
-    };
-    (0..ACCOUNTS).filter_map(|number| balance(keys.get(account(round, number).as_bytes())?)).collect()
+    (0..ACCOUNTS).filter_map(|index| number(keys, &account(round, index))).collect()
 }
 
-async fn restore(place: &Place<SimEnv>, backup: &Backup, at: Stamp) -> Result<Keys, String> {
+pub(super) fn number(keys: &Keys, key: &str) -> Option<i64> {
+    match keys.get(key.as_bytes())?.value.as_ref() {
+        storage::ValueRef::Str(text) => engine::text::number::parse_i64(text),
+        _ => None,
+    }
+}
+
+pub(super) async fn restore(place: &Place<SimEnv>, backup: &Backup, at: Stamp) -> Result<Keys, String> {
     let request = Request { expiry: Expiry::Keep, flash: None, prefix: String::new(), slots: None };
     let fetched = async {
         fetch(place, backup, &backup.plan(Moment::At(at), false)?, &request, &Progress::new(|_, _| {})).await

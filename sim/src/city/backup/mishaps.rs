@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const HOUR_MS: i64 = 3_600_000;
-const JUMPS_MS: [i64; 3] = [2 * HOUR_MS, 365 * 24 * HOUR_MS, -2 * HOUR_MS];
+const JUMPS_MS: [i64; 4] = [20_000, 2 * HOUR_MS, 365 * 24 * HOUR_MS, -2 * HOUR_MS];
 
 pub(super) async fn draw(store: Arc<SimStore>, envs: Vec<SimEnv>, stage: Rc<Stage>, seed: u64) {
     let mut rng = Rng::new(seed ^ 0xB10);
@@ -23,7 +23,7 @@ pub(super) async fn draw(store: Arc<SimStore>, envs: Vec<SimEnv>, stage: Rc<Stag
             continue;
         }
         // A node that starts with a wrong clock cannot know it, so its moments are as wrong.
-        let (env, jump_ms) = (&envs[rng.below(envs.len() as u64) as usize], JUMPS_MS[rng.below(3) as usize]);
+        let (env, jump_ms) = (&envs[rng.below(envs.len() as u64) as usize], JUMPS_MS[rng.below(4) as usize]);
         if stage.is_formed.get() {
             env.jump_clock(jump_ms);
             tokio::time::sleep(time).await;

@@ -1,9 +1,12 @@
 //! A city with a continuous backup. Its store fails, its clocks differ and jump, and after the run moments of it are restored and judged.
 
+mod drills;
 mod judge;
 mod mishaps;
 pub(crate) mod store;
 mod witness;
+
+pub use drills::run_drills;
 
 use super::env::SimEnv;
 use super::plan::{Durability, Plan};
