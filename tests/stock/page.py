@@ -235,7 +235,7 @@ def lost_shards(browser):
         red = [browser.is_red(first + 100) for first, _ in ranges]
         check(red == [False, False, True, False, True], f"the lost shards are red: {red}")
         browser.shows("#nodes", "Replica, no primary", "Primary, failed")
-        check(" 0 s" not in (lag := browser.legend("Replicas are behind by")) and "1 without a primary" in lag, lag)
+        check(" 0 s" not in (lag := browser.legend("Replication lag")) and "1 without a primary" in lag, lag)
         wait("errors in their chart", lambda: use(primaries[:1]) or browser.value("points.at(-1).errors > 0"))
         browser.shows("#attention", names[2], names[4])
         browser.shows("#events", DOMAIN)

@@ -140,13 +140,12 @@ mod tests {
             format!("| {meaning} | {} |\n", names.join(", "))
         };
         let table = [
-            "| it is about | commands |\n|---|---|\n| the owners of its keys | all that name keys |\n"
-                .to_string(),
+            "| scope | commands |\n|---|---|\n| the owners of its keys | all that name keys |\n".to_string(),
             row("all shards", |scope| matches!(scope, Scope::AllShards | Scope::AllNodes(_))),
             row("what all nodes have alike", |scope| scope == Scope::Cluster),
             row("this connection", |scope| scope == Scope::Connection),
             row("the node that you are connected to", |scope| scope == Scope::Node),
-            row("nothing: it is [refused](#what-is-refused)", |scope| scope == Scope::Refused),
+            row("none, since they are [refused](#what-is-refused)", |scope| scope == Scope::Refused),
         ];
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/router.md"))
             .expect("the page");

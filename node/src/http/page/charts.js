@@ -1,10 +1,10 @@
 // The charts. Each has a name, how values are written, the least upper end of the scale, and lines: a name and where its values come from.
 const share = (a, b) => a === null || b === null || a + b === 0 ? null : 100 * a / (a + b);
-const LAG = 'Replicas are behind by';
+const LAG = 'Replication lag';
 const CHARTS = [
   ['Commands per second', count, 10, [['reads', p => p.reads], ['writes', p => p.writes], ['others', p => p.others]]],
   ['Errors per second', count, 10, [['error replies', p => p.errors]]],
-  ['Time of a command', micros, 10, [['median', p => p.median_us], ['99 %', p => p.p99_us]]],
+  ['Command latency', micros, 10, [['median', p => p.median_us], ['99 %', p => p.p99_us]]],
   ['Keys', count, 10, [['keys', p => p.own.keys]]],
   ['Memory', bytes, 1 << 20, [['used', p => p.own.memory], ['RSS', p => p.own.rss], ['limit', p => p.own.memory_max || null]]],
   ['CPU', percent, 10, [['of one core', p => isKnown(p.cpu_us) ? p.cpu_us / 1e4 : null]]],
