@@ -64,6 +64,25 @@ fn a_shutdown_that_the_store_has_missed_needs_no_store_at_the_next_start() {
 }
 
 #[test]
+fn a_primary_that_starts_from_a_snapshot_shares_no_later_offset_with_its_replicas() {
+    let place = Place::new();
+    let args = place.args(&["--save", "3600 1"]);
+    let mut nodes = Cluster::new().replicas(1).witnesses(1).args(&args).start();
+    waits_for_state(&nodes[1].server, "ok");
+    nodes[0].client().ok("FT.CREATE names SCHEMA name TEXT");
+    nodes[1].server.kill();
+    let saved = tests::wait_for("a snapshot has the last offset", || {
+        let offset = nodes[0].server.info("master_repl_offset");
+        nodes[0].client().ok("SAVE");
+        (nodes[0].server.info("master_repl_offset") == offset).then(|| offset.parse::<u64>().unwrap())
+    });
+    nodes[0].server.kill();
+    nodes[0].start_again();
+    eventually("it leads", || nodes[0].server.info("second_repl_offset") != "-1");
+    assert_eq!(nodes[0].server.info("second_repl_offset"), (saved + 1).to_string());
+}
+
+#[test]
 fn a_shard_that_has_crashed_loads_the_backup_if_its_snapshots_are_older() {
     let place = Place::new();
     let args = place.args(&["--restore-from", &place.url, "--save", "3600 1"]);

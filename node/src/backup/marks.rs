@@ -53,8 +53,15 @@ pub fn mark_slots<E: Env>(shared: &Shared<E>, topology: &Topology, shard: &Shard
 const ALL: &[u8] = b"all";
 const SOME: &[u8] = b"some";
 
+/// A node that has started from a snapshot marks nothing until it has a role, so that it can go on with the snapshot's history.
+pub fn mark_changed_indexes<E: Env>(shared: &Shared<E>, before: &Definitions, now: &Definitions) {
+    if !shared.replication.is_history_loaded() {
+        mark_indexes(shared, Some(before), now);
+    }
+}
+
 /// A cluster's indexes are not in its stream, since the voters decide them. `before`: what has changed; `None`: these are all.
-pub fn mark_indexes<E: Env>(shared: &Shared<E>, before: Option<&Definitions>, now: &Definitions) {
+fn mark_indexes<E: Env>(shared: &Shared<E>, before: Option<&Definitions>, now: &Definitions) {
     if !shared.feed.has_clock() || shared.state.is_replica.load(Ordering::Relaxed) {
         return;
     }

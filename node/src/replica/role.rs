@@ -58,7 +58,7 @@ pub fn follow_closed<E: Env>(shared: &Shared<E>, target: Option<Target>) {
     shared.state.is_link_up.store(false, Ordering::Release);
     if !was_following {
         // What was written without a backlog is in no offset: no replica can share this history.
-        if !shared.feed.is_backlog_on() {
+        if !shared.feed.is_backlog_on() || state.is_history_loaded && shared.feed.end() != state.loaded_end {
             state.history.replace(new_replid(&shared.env));
         }
         shared.feed.turn_backlog_on();
@@ -89,7 +89,7 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
         *proto::lock(&shared.regions.promoted_at) = Some(shared.env.now().mono);
     }
     let replid = new_replid(&shared.env);
-    let end = shared.feed.end();
+    let end = if state.is_following { shared.feed.end() } else { state.loaded_end };
     match state.has_history {
         true => state.history.shift(replid, end),
         // Cut off in the middle of a full sync: what is here is no node's history.

@@ -67,6 +67,8 @@ pub struct State {
     /// The history comes from a snapshot. What we write ourselves is no part of it: the stream may have gone on
     /// elsewhere, or here before a crash.
     pub(super) is_history_loaded: bool,
+    /// The offset of that snapshot. What this node appends before it has a role is no part of the snapshot's history.
+    pub(super) loaded_end: Offset,
     /// Epoch and offset that the node's data files ended with.
     pub(super) recovered: Option<(Epoch, Offset)>,
     /// In a cluster: the term and shard of the data, as snapshots name them. At first that of the snapshot that was loaded.
@@ -209,6 +211,7 @@ impl ReplicationState {
             has_history: true,
             has_synced: false,
             is_history_loaded: false,
+            loaded_end: Offset(0),
             recovered: None,
             snapshot_term: None,
             term_start: Offset(0),
@@ -271,9 +274,13 @@ impl ReplicationState {
     pub fn recover(&self, feed: &replication::feed::Feed, replid: ReplId, offset: Offset) {
         let mut state = self.state();
         state.history = History::new(replid);
-        state.is_history_loaded = true;
+        (state.is_history_loaded, state.loaded_end) = (true, offset);
         feed.restart(offset);
         feed.turn_backlog_on();
+    }
+    /// Whether the node has neither been a primary nor made a full sync since [`ReplicationState::recover`].
+    pub(crate) fn is_history_loaded(&self) -> bool {
+        self.state().is_history_loaded
     }
     /// Says what [`ReplicationState::recovered`] answers. Before the control loop starts.
     pub fn set_recovered(&self, epoch: Epoch, offset: Offset) {

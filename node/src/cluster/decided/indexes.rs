@@ -228,7 +228,7 @@ pub(super) fn take_up_with<'s, E: Env>(
         }
         let (gone, errors) =
             catalogue.redefine(&before, &wanted, seed, now_ms, last.is_none() || catalogue.is_behind());
-        crate::backup::marks::mark_indexes(shared, Some(&before), &wanted);
+        crate::backup::marks::mark_changed_indexes(shared, &before, &wanted);
         drop(closed);
         errors.iter().for_each(|error| tracing::error!("An index of the cluster is missing here: {error}"));
         for index in gone.iter().filter(|_| has_joined) {
