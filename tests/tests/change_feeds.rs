@@ -330,13 +330,14 @@ fn a_shard_that_has_lost_its_data_begins_behind_a_gap() {
     (0..2).for_each(|_| nodes[1].insist("INCR a"));
     entries(&mut nodes[0].client(), "s", 2, "n");
     nodes[1].restart();
+    assert_eq!(entries(&mut nodes[0].client(), "s", 3, "event slot")[2], "gap -1");
     nodes[1].insist("INCR a");
     assert_eq!(
-        entries(&mut nodes[0].client(), "s", 4, "event n lost"),
-        ["incrby 1", "incrby 2", "gap -1", "incrby 1"]
+        entries(&mut nodes[0].client(), "s", 5, "event n lost"),
+        ["incrby 1", "incrby 2", "gap -1", "gap -1", "incrby 1"]
     );
     eventually("the gap is named", || {
-        nodes[0].client().run("CLUSTER EXPLAIN").contains("gaps in the stream: 1")
+        nodes[0].client().run("CLUSTER EXPLAIN").contains("gaps in the stream: 2")
     });
 }
 

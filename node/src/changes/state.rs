@@ -17,6 +17,9 @@ pub(crate) struct ChangesState {
     pub is_stopped: AtomicBool,
 }
 
+/// It is there from when a feed runs without an append-only file until the snapshot of a shutdown.
+pub(super) const UNSAVED_FILE: &str = "changes-unsaved";
+
 /// How the sender fares with one feed.
 #[derive(Default)]
 pub(crate) struct Delivery {
@@ -44,6 +47,13 @@ impl ChangesState {
             (news.clone(), ["C1", "C2", "C4", "C6", "C7"].into_iter().find(|rule| lacks_rule(rule)));
         let feeds = Arc::new(Feeds::new(move || bell.notify_one(), lacked));
         ChangesState { feeds, news, deliveries: Mutex::default(), is_stopped: false.into() }
+    }
+
+    /// The snapshot of a shutdown is on the disk. If [`UNSAVED_FILE`] stays, consumers get one gap too many.
+    pub fn note_saved(&self, disk: &dyn storage::Disk) {
+        if disk.exists(UNSAVED_FILE).unwrap_or(false) {
+            _ = disk.remove(UNSAVED_FILE);
+        }
     }
 
     pub fn deliveries(&self) -> MutexGuard<'_, BTreeMap<FeedId, Delivery>> {

@@ -1,12 +1,10 @@
 //! Without an append-only file a crash takes back entries, and changes that consumers have seen. A file shows that at the next start (C8).
 
+use super::state::UNSAVED_FILE;
 use crate::backup::owner;
 use crate::env::Env;
 use crate::replica::survive::is_serving;
 use crate::shared::Shared;
-
-/// It is there from when a feed runs until the snapshot of a shutdown.
-const FILE: &str = "changes-unsaved";
 
 pub(super) struct Unsaved {
     /// The last process has ended without a snapshot, and no primary has replaced this node's data since.
@@ -18,8 +16,8 @@ impl Unsaved {
         if shared.settings().appendonly {
             return Unsaved { is_gap_owed: false };
         }
-        let is_gap_owed = !matches!(owner::read(&shared.env, FILE).await, Ok(None));
-        if !is_gap_owed && let Err(error) = owner::write(&shared.env, FILE, String::new()).await {
+        let is_gap_owed = !matches!(owner::read(&shared.env, UNSAVED_FILE).await, Ok(None));
+        if !is_gap_owed && let Err(error) = owner::write(&shared.env, UNSAVED_FILE, String::new()).await {
             tracing::warn!(
                 "{error}. After a crash a change feed reports its losses only with each slot's next entry"
             );
@@ -38,13 +36,5 @@ impl Unsaved {
             shared.changes.feeds.interrupt();
             self.is_gap_owed = false;
         }
-    }
-}
-
-/// The snapshot of a shutdown is on the disk. If the file stays, consumers get one gap too many.
-pub(crate) fn note_saved<E: Env>(shared: &Shared<E>) {
-    let disk = shared.env.disk();
-    if disk.exists(FILE).unwrap_or(false) {
-        _ = disk.remove(FILE);
     }
 }

@@ -552,7 +552,7 @@ fn last_save<E: Env>(
     shared.backup.is_saving_last.store(false, Ordering::Relaxed);
     match saved {
         Ok(_) => {
-            crate::changes::unsaved::note_saved(shared);
+            shared.changes.note_saved(&*shared.env.disk());
             tracing::info!("DB saved on disk");
             true
         }
