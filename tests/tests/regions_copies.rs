@@ -113,6 +113,20 @@ fn a_detached_copy_stays_plain_when_it_starts_from_its_old_snapshot() {
 }
 
 #[test]
+fn a_tool_reads_the_snapshot_of_a_region_without_its_membership() {
+    let [_eu, mut us] = regions::start(&[]);
+    us.client().ok("SET k v");
+    us.shut_down("SAVE");
+    let (target, file) = (Server::shoal(&[]), us.dir.join("dump.rdb"));
+    let words = ["restore", file.to_str().unwrap(), &format!("127.0.0.1:{}", target.port)];
+    tests::cli::succeeds(tests::cli::cluster(&[], &words));
+    assert_eq!(target.run("GET k"), "v");
+    std::fs::write(us.dir.join(format!("region-{}.conf", us.port)), "detached from any region\n").unwrap();
+    us.start_again();
+    assert_eq!([us.run("GET k"), status(&us, "name")], ["v", ""]);
+}
+
+#[test]
 fn a_detach_that_cannot_be_noted_says_so() {
     let [_eu, us] = regions::start(&[]);
     wait_for_link(&us, "eu", "online");

@@ -71,6 +71,8 @@ impl Process {
             "bind 127.0.0.1\nport {port}\nrequirepass {password}\nsave \"\"\nappendonly no\ndbfilename dump.rdb\nmin-replicas-to-write 1\n"
         );
         fs::write(folder.join("shoal.conf"), settings).map_err(fail)?;
+        // The snapshot of a region would otherwise take the place of that region.
+        fs::write(folder.join(format!("region-{port}.conf")), "detached from any region\n").map_err(fail)?;
         std::os::unix::fs::symlink(file, folder.join("dump.rdb")).map_err(fail)?;
         let child = Command::new("sh")
             .args(["-c", SCRIPT, "sh"])

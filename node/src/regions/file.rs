@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 const DETACHED: &str = "detached from ";
+/// `shoal-cli` writes this for a server that only reads a snapshot.
+const DETACHED_FROM_ANY: &str = "detached from any region";
 
 fn detached_text(registry: &Registry) -> String {
     format!("{DETACHED}{:016x} {:016x}\n", registry.set_id, registry.own().id)
@@ -42,7 +44,9 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
         Err(why) => return tracing::warn!("{why}"),
     };
     if text.starts_with(DETACHED) {
-        let is_meant = |loaded: &Arc<Registry>| detached_text(loaded).trim_end() == text.trim_end();
+        let is_meant = |loaded: &Arc<Registry>| {
+            [detached_text(loaded).trim_end(), DETACHED_FROM_ANY].contains(&text.trim_end())
+        };
         if let Some(loaded) = shared.regions.data.registry().filter(is_meant)
             && !shared.state.is_replica.load(Ordering::Acquire)
         {
