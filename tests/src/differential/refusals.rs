@@ -24,8 +24,8 @@ const fn of_any(what: &'static str, texts: &'static [&'static str], remedy: &'st
 
 pub const REFUSALS: &[Refusal] = &[
     of_several(
-        "In a script with keys of several shards: an undeclared key of another slot, or a command about all keys. So it is in a transaction \
-         that runs on copies. Nothing is written",
+        "In a script with keys of several shards: an undeclared key of another slot, or a command about all keys. The same in a transaction \
+         that [runs on copies](#keys-of-several-shards) of its keys. Nothing is written",
         &["CROSSSLOT A script with keys of several shards"],
         "Declare the keys",
     ),
