@@ -255,7 +255,8 @@ fn a_backup_of_the_last_release_goes_on() {
     waits_for_state(&primary, "ok");
     place.reaches(primary.client(), &[]);
     assert_eq!(place.restored(&["--restore-at", &moment]).run("DBSIZE"), "2");
-    // The old release reads what the new one has written.
+    // The old release reads what the new one has written. It would miss a heartbeat that is deleted meanwhile.
+    primary.shut_down("");
     let restored = Server::start_binary(&old, &["--save", "", "--restore-from", &place.url]);
     assert_eq!(restored.run("MGET first second third"), "1 2 3");
 }
