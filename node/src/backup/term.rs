@@ -208,6 +208,8 @@ impl<E: Env> Sender<'_, E> {
         identity.has_followed = false;
         self.insist("open", async || target.place.check_encryption(target.home).await).await;
         let fork = parent.map(|parent| Fork { parent: parent.term, offset: parent.offset });
+        // A primary that is cut off would begin after its successor.
+        self.until(|| self.may_be_serving()).await;
         // The moments of a former primary that has gone on for a while stay as they are.
         let stamp = if fork.is_some() && !is_late { promoted } else { shared.feed.stamp() + 1 };
         shared.feed.raise_stamp(stamp);

@@ -32,7 +32,8 @@ impl<E: Env> Sender<'_, E> {
             if !self.is_owner(target).await {
                 return self.note_gap("the place has another owner, or was emptied");
             }
-            if self.role.cluster.is_none() && self.has_successor(target, begin).await {
+            // A later term hides this one from restores. That of a former primary may have arrived late.
+            if self.has_successor(target, begin).await && self.may_be_serving() {
                 return self.note_gap("another process with this node's id has begun to write to the place");
             }
             // The owner has nothing to take, and the command must not wait for a day on which it has.
@@ -130,7 +131,7 @@ impl<E: Env> Sender<'_, E> {
         is_known()
     }
 
-    fn may_be_serving(&self) -> bool {
+    pub fn may_be_serving(&self) -> bool {
         self.role.cluster.is_none() || self.shared.status(self.shared.env.now().mono).has_lease
     }
 

@@ -50,6 +50,10 @@ pub(super) struct Archive {
 /// `has_store_faults`: the store fails, is away and gets full, and clocks jump.
 pub fn run_with_backup(plan: &Plan, has_store_faults: bool) -> (Report, BackupCoverage) {
     let mut plan = Plan { busy_ms_max: 0, clients: plan.clients.min(1), ..plan.clone() };
+    if has_store_faults && plan.everything.is_none() {
+        // During a jump stamps follow the monotonic clock, and its drift would be a skew that the judge does not know.
+        plan.drift_ppm.fill(0);
+    }
     // Bases would keep the turn for snapshots from replicas.
     plan.everything
         .iter_mut()
