@@ -228,7 +228,8 @@ async fn carry_out(client: &mut Client, ips: &[IpAddr], shards: usize, stage: &S
 async fn judge(client: &mut Client, stage: &Stage) {
     let keys = stage.oracle.borrow().keys();
     for (i, key) in keys.iter().enumerate() {
-        let mut value = None;
+        // A client's last pipeline may still be under way.
+        let (mut value, before) = (None, stage.oracle.borrow().clone());
         for attempt in 0..100 {
             let (answer, _) = client.keyed(key, &["GET", key], (i + attempt) as u64).await;
             match answer {
@@ -243,7 +244,7 @@ async fn judge(client: &mut Client, stage: &Stage) {
             None => stage.fail(format!("{key} cannot be read")),
             Some(value) => {
                 stage.note(&format!("{key} is {value:?}"));
-                if let Err(broken) = stage.oracle.borrow().judge(key, value) {
+                if let Err(broken) = stage.oracle.borrow().judge_since(&before, key, value) {
                     stage.fail(broken);
                 }
             }
