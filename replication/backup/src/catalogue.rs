@@ -246,13 +246,18 @@ impl Catalogue {
         ))
     }
 
-    /// Fails if a log has a hole, at whatever moment.
+    /// Fails if a log has a hole, at whatever moment. Writes that a failover has lost may have one: retention deletes them before the base
+    /// that the successor needs.
     pub fn check_all(&self) -> Result<()> {
         for (at, chain) in self.chains().enumerate() {
+            let terms = BTreeSet::from_iter(chain.logs.iter().map(|log| log.term));
+            let forks = self.terms[at + 1..].iter().filter_map(TermObjects::fork);
+            let lost_from = forks.filter(|fork| terms.contains(&fork.parent)).map(|fork| fork.offset).min();
             for base in &chain.bases {
                 let reached = chain.logs_behind(base).last().unwrap_or(base).offsets().1;
                 if let Some(later) =
                     chain.logs.get(chain.logs.partition_point(|log| log.offsets().0 <= reached))
+                    && lost_from.is_none_or(|offset| reached < offset)
                 {
                     let hole = format!("offsets {reached:016x} to {:016x}", later.offsets().0);
                     return Err(Error::Damaged(format!(

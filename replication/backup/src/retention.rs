@@ -3,7 +3,7 @@
 //! Invariant (B8): each moment from the horizon on that could be restored before can be restored afterwards.
 
 use crate::Stamp;
-use crate::catalogue::{Catalogue, Chain, merged};
+use crate::catalogue::{Catalogue, merged};
 use crate::name::{Home, Kind, Name};
 use std::collections::BTreeSet;
 
@@ -31,17 +31,13 @@ pub fn has_passed(own: Home, horizon: Stamp, other: Home, objects: &Catalogue) -
 /// In the order in which they are to be deleted.
 pub fn obsolete(shard: &Catalogue, horizon: Stamp) -> Vec<Name> {
     let (mut needed, mut oldest) = (BTreeSet::new(), horizon);
-    let is_kept = |at: &usize| {
-        at + 1 == shard.terms.len() || shard.terms[*at].all.iter().any(|name| name.stamp >= horizon)
-    };
-    let chains = || (0..shard.terms.len()).filter(is_kept).map(|at| shard.chain(at));
-    let first_needed = |chain: Chain| {
-        chain.bases.iter().rfind(|base| base.stamp <= horizon).or(chain.bases.first()).copied()
-    };
-    let bases = BTreeSet::from_iter(chains().filter_map(first_needed));
-    for chain in chains() {
-        // A successor may need an older base than this term does. A hole behind that base would look like damage.
-        let base = chain.bases.iter().find(|base| bases.contains(base));
+    for (at, term) in shard.terms.iter().enumerate() {
+        let is_last = at + 1 == shard.terms.len();
+        if !is_last && term.all.iter().all(|name| name.stamp < horizon) {
+            continue;
+        }
+        let chain = shard.chain(at);
+        let base = chain.bases.iter().rfind(|base| base.stamp <= horizon).or(chain.bases.first());
         let (offset, stamp) = base.map_or((0, 0), |base| (base.offsets().0, base.stamp));
         let is_behind = |name: &&Name| name.offsets().1 > offset || name.stamp >= stamp;
         needed.extend(chain.logs.iter().chain(&chain.bases).filter(is_behind).copied());
@@ -67,13 +63,9 @@ pub fn obsolete(shard: &Catalogue, horizon: Stamp) -> Vec<Name> {
     in_order(shard.names().filter(|name| !is_needed(name)))
 }
 
-/// The order in which objects are deleted. Logs go from their end, so that a branch which a failover has lost never has a hole.
+/// The order in which objects are deleted.
 pub fn in_order<'a>(names: impl Iterator<Item = &'a Name>) -> Vec<Name> {
     let mut names = Vec::from_iter(names.copied());
     names.sort_unstable_by_key(|name| name.kind);
-    let is_log = |name: &Name| matches!(name.kind, Kind::Log { .. });
-    let first_log = names.iter().position(is_log).unwrap_or(0);
-    let count = names[first_log..].partition_point(is_log);
-    names[first_log..][..count].reverse();
     names
 }

@@ -377,7 +377,7 @@ fn a_place_that_has_lost_a_folder_is_not_empty() {
 }
 
 #[test]
-fn retention_leaves_no_hole_in_a_branch_that_a_failover_has_lost() {
+fn what_retention_leaves_of_a_branch_that_a_failover_has_lost_is_no_damage() {
     let lost = ["a 1 410 base 30", "a 1 450 log 30 35", "a 1 500 log 35 40"];
     let successor = ["a 2 600 term 1 10", "a 2 610 base 15", "a 2 900 log 10 20"];
     let whole = alone_and(&[lost, successor].concat());
