@@ -8,7 +8,7 @@ use crate::config::backup::access;
 use crate::env::Env;
 use crate::shared::Shared;
 use backup::mark::Saved;
-use backup::name::{Kind, Name};
+use backup::name::{Kind, Name, Owner};
 use backup::{Error, Result};
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
@@ -26,26 +26,41 @@ pub async fn check_place<E: Env>(shared: &Shared<E>) -> Infallible {
         let saved = state.kept().as_ref().and_then(|kept| kept.saved);
         let Some(saved) = saved.filter(|_| state.report().phase == Phase::Following) else { continue };
         let changes = state.settings_changes.load(Ordering::Relaxed);
+        // A former primary begins with its own backup, and REPLICAOF may name the primary of another one.
+        let is_same = || {
+            state.settings_changes.load(Ordering::Relaxed) == changes
+                && state
+                    .kept()
+                    .as_ref()
+                    .and_then(|kept| kept.saved)
+                    .is_none_or(|now| now.owner == saved.owner)
+        };
         let result = tokio::time::timeout(PATIENCE, try_place(shared, saved, &mut base_end)).await;
         let result = result.unwrap_or_else(|_| Err(Error::Store("The store does not answer".into())));
         show(shared, &result);
         let due = shared.env.now().mono + if result.is_ok() { OWNER_LOOK } else { RETRY };
-        while shared.env.now().mono < due && state.settings_changes.load(Ordering::Relaxed) == changes {
+        while shared.env.now().mono < due && is_same() {
             tokio::time::sleep(shared.env.until_next(LOOK)).await;
         }
     }
 }
 
 /// `base_end` is the name that was found last, so that the bases are listed once for each.
-async fn try_place<E: Env>(shared: &Shared<E>, saved: Saved, base_end: &mut Option<Name>) -> Result<()> {
+async fn try_place<E: Env>(
+    shared: &Shared<E>,
+    saved: Saved,
+    base_end: &mut Option<(Owner, Name)>,
+) -> Result<()> {
     let access = access(&shared.config(), "backup-to");
     let (place, home) = (Place::open(&shared.env, &access, true).await?, saved.home());
     let is_newest = |name: &Name| {
         name.home == home && name.stamp >= saved.base.stamp && matches!(name.kind, Kind::BaseEnd { .. })
     };
-    let name = match base_end.take().filter(is_newest) {
-        Some(name) => Some(name),
-        None => place.names(&format!("{home}base/")).await?.into_iter().filter(is_newest).max(),
+    let name = match base_end.take() {
+        Some((owner, name)) if owner == saved.owner && is_newest(&name) => Some(name),
+        // Each single server has the same home in its place.
+        _ if !place.owners().await?.contains(&saved.owner) => None,
+        _ => place.names(&format!("{home}base/")).await?.into_iter().filter(is_newest).max(),
     };
     let name = name.ok_or_else(|| {
         Error::Damaged(
@@ -53,7 +68,7 @@ async fn try_place<E: Env>(shared: &Shared<E>, saved: Saved, base_end: &mut Opti
         )
     })?;
     place.check_key(name).await?;
-    *base_end = Some(name);
+    *base_end = Some((saved.owner, name));
     place.put_probe().await
 }
 
