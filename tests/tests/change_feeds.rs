@@ -132,7 +132,10 @@ fn a_promoted_replica_sends_what_waited_at_its_primary() {
         for line in ["REPLICAOF NO ONE", "INCR a", "DEL s"] {
             replica.client().ok(line);
         }
-        assert_eq!(entries(&mut replica.client(), "s", 3, "n value"), counted(3), "{load}");
+        let mut all = entries(&mut replica.client(), "s", 4, "lost value");
+        let gap = all.iter().position(|entry| entry == "-1");
+        all.remove(gap.expect("the primary may have had more"));
+        assert_eq!(all, ["1", "2", "3"], "{load}");
     }
 }
 
@@ -159,6 +162,41 @@ fn a_start_from_a_snapshot_gives_a_gap_only_after_a_crash() {
     server.kill();
     server.start_again();
     assert_eq!(entries(&mut server.client(), "s", 2, "event lost"), ["incrby", "gap -1"]);
+}
+
+#[test]
+fn a_start_from_the_log_gives_a_gap_only_after_a_power_failure() {
+    let mut server = Server::shoal(&["--change-feeds", "stream s", "--appendonly", "yes"]);
+    let file = server.dir.join("changes-unsaved");
+    server.run("INCR a");
+    entries(&mut server.client(), "s", 1, "n");
+    server.shut_down("");
+    assert!(!file.exists());
+    server.start_again();
+    server.run("INCR a");
+    entries(&mut server.client(), "s", 2, "n");
+    server.kill();
+    std::fs::read(&file).expect("the server has noted the boot");
+    std::fs::write(&file, "an earlier boot").unwrap();
+    server.start_again();
+    assert!(entries(&mut server.client(), "s", 3, "event lost").contains(&"gap -1".into()));
+}
+
+#[test]
+fn only_a_failover_that_may_lose_writes_gives_a_gap() {
+    let args = ["--repl-diskless-sync-delay", "0"];
+    let mut nodes = cluster(Cluster::new().replicas(1).witnesses(1).args(&args), "stream s");
+    nodes[0].insist("INCR a");
+    entries(&mut nodes[0].client(), "s", 1, "n");
+    nodes[1].insist("CLUSTER FAILOVER");
+    eventually("the replica leads", || nodes[1].owns(Slot::of_key(b"s")));
+    nodes[1].insist("INCR a");
+    assert_eq!(entries(&mut nodes[1].client(), "s", 2, "event"), ["incrby", "incrby"]);
+    nodes[0].server.catch_up(&nodes[1].server);
+    nodes[1].server.kill();
+    eventually("the first node leads", || nodes[0].owns(Slot::of_key(b"s")));
+    nodes[0].insist("EXISTS s");
+    assert_eq!(entries(&mut nodes[0].client(), "s", 3, "event slot")[2], "gap -1");
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl<E: Env> Couriers<E> {
         for (feed, part) in due {
             let load = Load { batch: Batch::head(&feed.id, part), feed, part, ends: Vec::new() };
             if owner_of(shared.view.load().as_deref(), load.stream().1) == Some(Owner::ThisNode) {
-                self.apply_here(&load, Instant { term: shared.released().term, end: shared.feed.end() });
+                self.apply_here(&load, Instant::now(shared));
             }
         }
     }

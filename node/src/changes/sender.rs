@@ -44,8 +44,8 @@ pub(super) async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let (mut gate, mut removed) = (shared.engine.keyspace.gate().register(), Removed::default());
     let (mut next_look, mut unsaved) = (Mono(0), Unsaved::begin(&shared).await);
     while !state.is_stopped.load(Ordering::Relaxed) {
+        unsaved.look(&shared).await;
         state.feeds.await_news();
-        unsaved.look(&shared);
         let (now, is_room_wanted) = (shared.env.now().mono, state.feeds.is_room_wanted());
         if state.feeds.is_on() && (is_room_wanted || now >= next_look) {
             sender.couriers.look_at_streams();

@@ -15,9 +15,11 @@ pub(crate) struct ChangesState {
     pub news: Arc<Notify>,
     deliveries: Mutex<BTreeMap<FeedId, Delivery>>,
     pub is_stopped: AtomicBool,
+    /// [`UNSAVED_FILE`] is no longer that of an earlier process, whose gap may be owed.
+    pub(super) is_unsaved_file_own: AtomicBool,
 }
 
-/// It is there from when a feed runs without an append-only file until the snapshot of a shutdown.
+/// It is there from when a feed runs without `appendfsync always` until a shutdown has saved all.
 pub(super) const UNSAVED_FILE: &str = "changes-unsaved";
 
 /// How the sender fares with one feed.
@@ -46,12 +48,18 @@ impl ChangesState {
         let (bell, lacked) =
             (news.clone(), ["C1", "C2", "C4", "C6", "C7"].into_iter().find(|rule| lacks_rule(rule)));
         let feeds = Arc::new(Feeds::new(move || bell.notify_one(), lacked));
-        ChangesState { feeds, news, deliveries: Mutex::default(), is_stopped: false.into() }
+        ChangesState {
+            feeds,
+            news,
+            deliveries: Mutex::default(),
+            is_stopped: false.into(),
+            is_unsaved_file_own: false.into(),
+        }
     }
 
-    /// The snapshot of a shutdown is on the disk. If [`UNSAVED_FILE`] stays, consumers get one gap too many.
+    /// A shutdown has put all writes on the disk. If [`UNSAVED_FILE`] stays, consumers get one gap too many.
     pub fn note_saved(&self, disk: &dyn storage::Disk) {
-        if disk.exists(UNSAVED_FILE).unwrap_or(false) {
+        if self.is_unsaved_file_own.load(Ordering::Relaxed) {
             _ = disk.remove(UNSAVED_FILE);
         }
     }

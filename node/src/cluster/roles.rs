@@ -116,6 +116,10 @@ impl<E: Env> Roles<E> {
                     let end = self.shared.feed.end();
                     self.shared.replication.state().term_start = end;
                 }
+                if failed.is_some() && !self.was_in_sync(core.id()) {
+                    // C8: the primary may have had writes that this node lacks.
+                    self.shared.changes.feeds.interrupt();
+                }
                 self.stream_epoch = shard.epoch;
                 self.shared.replication.set_tenure(shard.epoch);
             }
@@ -140,6 +144,13 @@ impl<E: Env> Roles<E> {
             self.followed = Some(primary);
         }
         self.follow(core, topology);
+    }
+
+    /// Whether the version before the one that is being adopted says that this node has all acknowledged writes.
+    fn was_in_sync(&self, me: NodeId) -> bool {
+        let topology = self.shared.topology.load();
+        let shard = topology.as_ref().and_then(|topology| topology.shard_of(me));
+        shard.is_some_and(|shard| shard.strict && shard.in_sync.iter().any(|member| member.node == me))
     }
 
     /// Follows the primary of our shard, as who we are now.

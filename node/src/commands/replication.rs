@@ -64,6 +64,8 @@ fn replicaof<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if cx.is_word(1, "NO") && cx.is_word(2, "ONE") {
         if shared.state.is_replica.load(Ordering::Acquire) {
             replica::lead_closed(&shared);
+            // C8: the primary may have had writes that this node lacks.
+            shared.changes.feeds.interrupt();
             tracing::info!("MASTER MODE enabled (user request from '{}')", cx.host.client.peer);
         }
         remember(&shared, &[]);

@@ -291,6 +291,11 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn memory_limit(&self) -> Option<u64> {
         None
     }
+    /// A text that is another one after each start of the machine, if the system has one.
+    #[doc(hidden)]
+    fn boot_id(&self) -> Option<String> {
+        None
+    }
     /// Which allocator this is, and what it counts; `None` where it is not the process's own.
     fn allocator(&self) -> Option<(&'static str, allocator::Memory)>;
     /// Makes the allocator give back what it keeps for later.
@@ -736,6 +741,10 @@ impl Env for Real {
 
     fn memory_limit(&self) -> Option<u64> {
         cgroup::memory_limit()
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        Some(std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().into())
     }
 
     fn allocator(&self) -> Option<(&'static str, allocator::Memory)> {

@@ -185,6 +185,9 @@ impl<E: Env> Persist<E> {
             if is_saved && !last_save(&shared, &claim, &closed, &turn, asked.how.is_forced) {
                 return End::Failed;
             }
+            if self.log.borrow().is_some() && shared.persist.status().is_log_complete {
+                shared.changes.note_saved(&*shared.env.disk());
+            }
             // Who comes through the gate after this finds that it is too late.
             shared.state.has_ended.store(true, Ordering::SeqCst);
         }

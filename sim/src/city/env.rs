@@ -265,6 +265,10 @@ impl Env for SimEnv {
     fn allocator(&self) -> Option<(&'static str, node::env::allocator::Memory)> {
         None
     }
+    /// Cities with a change feed lose their power only with `appendfsync always`.
+    fn boot_id(&self) -> Option<String> {
+        Some("simulated".into())
+    }
     fn lacks_rule(&self, rule: &str) -> bool {
         self.inner.mutation.get() == Some(&rule)
     }

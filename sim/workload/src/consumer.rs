@@ -94,7 +94,13 @@ impl Consumer {
     }
 
     /// `is_async`: a failover may take entries out of a stream, and add them again.
-    fn take(&mut self, entry: FeedEntry, is_async: bool) -> Result<(), String> {
+    fn take(&mut self, entry: FeedEntry, part: usize, is_async: bool) -> Result<(), String> {
+        if entry.number("slot") == Some(-1) && is_async {
+            for slot in Slot::all().skip(part).step_by(STREAMS.len()) {
+                self.slots.insert(slot, SlotCopy { has_lost: true, ..SlotCopy::default() });
+            }
+            return Ok(());
+        }
         let slot =
             entry.number("slot").and_then(|slot| Slot::new(slot as u16)).ok_or("an entry has no slot")?;
         let new = || SlotCopy {
@@ -130,9 +136,7 @@ impl Consumer {
         workload: &Workload,
         all: &BTreeMap<Vec<u8>, (State, Dumped)>,
     ) -> Result<(), String> {
-        // The gap for a write that was taken back comes only with the slot's next entry.
-        let is_unsure = |key: &[u8]| workload.setup.needs_wait && workload.model.borrow().is_in_doubt(key);
-        let is_judged = |key: &&Vec<u8>| is_of_workload(key, &workload.others) && !is_unsure(key);
+        let is_judged = |key: &&Vec<u8>| is_of_workload(key, &workload.others);
         let mut checked = BTreeMap::new();
         for key in all.keys().chain(self.slots.values().flat_map(|copy| copy.keys.keys())).filter(is_judged) {
             let copy = self.slots.get(&Slot::of_key(key));
@@ -196,7 +200,7 @@ pub async fn run(workload: &Workload) {
         }
         for entry in entries.into_iter().take_while(|_| flushes == workload.flushes.get()) {
             last_ids[part].clone_from(&entry.id);
-            let taken = consumer.borrow_mut().take(entry, workload.setup.needs_wait);
+            let taken = consumer.borrow_mut().take(entry, part, workload.setup.needs_wait);
             taken.unwrap_or_else(|why| workload.fail(format!("feed: {why}")));
         }
     }
