@@ -114,13 +114,17 @@ fn a_detached_copy_stays_plain_when_it_starts_from_its_old_snapshot() {
 
 #[test]
 fn a_tool_reads_the_snapshot_of_a_region_without_its_membership() {
-    let [_eu, mut us] = regions::start(&[]);
+    let [eu, mut us] = regions::start(&[]);
     us.client().ok("SET k v");
-    us.shut_down("SAVE");
+    us.client().ok("SAVE");
+    // A server that took this snapshot for its region would be behind, and get the later write.
+    us.client().ok("SET later v");
+    eventually("it has arrived", || eu.run("GET later") == "v");
+    us.shut_down("NOSAVE");
     let (target, file) = (Server::shoal(&[]), us.dir.join("dump.rdb"));
     let words = ["restore", file.to_str().unwrap(), &format!("127.0.0.1:{}", target.port)];
     tests::cli::succeeds(tests::cli::cluster(&[], &words));
-    assert_eq!(target.run("GET k"), "v");
+    assert_eq!(target.run("KEYS *"), "k");
     std::fs::write(us.dir.join(format!("region-{}.conf", us.port)), "detached from any region\n").unwrap();
     us.start_again();
     assert_eq!([us.run("GET k"), status(&us, "name")], ["v", ""]);
