@@ -206,6 +206,23 @@ fn late_uploads_of_a_former_primary_do_not_make_a_node_a_copy() {
 }
 
 #[test]
+fn a_copy_of_a_cluster_stays_foreign_while_the_original_is_down() {
+    let place = Place::new();
+    let mut node = Cluster::new().args(&place.args(&[])).start().remove(0);
+    place.reaches(node.client(), &[]);
+    let file = node.server.dir.join("backup-terms");
+    let copied = std::fs::read(&file).unwrap();
+    eventually("the original has gone on", || std::fs::read(&file).unwrap() != copied);
+    place.reaches(node.client(), &[]);
+    node.server.kill();
+    std::fs::write(&file, copied).unwrap();
+    node.start_again();
+    waits_for_state(&node.server, "foreign");
+    node.insist("BACKUP TAKEOVER");
+    waits_for_state(&node.server, "ok");
+}
+
+#[test]
 fn a_cluster_takes_the_place_by_a_command() {
     let place = Place::new();
     drop(sending(&place, &[]));
@@ -231,6 +248,8 @@ fn a_replica_that_could_not_go_on_says_so() {
         (&["--backup-key-file", &key, "--backup-to", "file://own"], "the same directory"),
     ] {
         let replica = Server::shoal(&place.args(more));
+        // In a place of its own it has a base that is newer than the primary's.
+        waits_for_state(&replica, if more.len() > 2 { "ok" } else { "foreign" });
         replica.replicate(&primary);
         eventually_or(why, || replica.info("backup_last_error").contains(why), || replica.log());
         assert_eq!(replica.info("backup_ok"), "0");
@@ -250,6 +269,8 @@ fn a_backup_of_the_last_release_goes_on() {
     replica.restart(&place.args(&["--replicaof", &format!("127.0.0.1 {}", primary.port)]));
     waits_for_state(&replica, "ok");
     primary.shut_down("SAVE");
+    let drill = Server::shoal(&[&args[..], &["--backup-owner", "drill"]].concat());
+    waits_for_state(&drill, "foreign");
     primary.restart_as(tests::server::shoal_binary(), &args);
     primary.client().ok("SET third 3");
     waits_for_state(&primary, "ok");

@@ -19,6 +19,30 @@ fn a_start_loads_the_backup_if_the_snapshot_is_older() {
     server.shut_down("NOSAVE");
     server.start_again();
     assert_eq!(server.run("MGET first second"), "1 2");
+    assert_eq!(kept_files(&server), ["dump.rdb.before-restore"]);
+}
+
+fn kept_files(server: &Server) -> Vec<String> {
+    server.files().into_iter().filter(|name| name.contains("before-restore")).collect()
+}
+
+#[test]
+fn a_snapshot_from_before_the_backup_is_kept_through_later_restores() {
+    let (place, mut server) = (Place::new(), Server::shoal(&[]));
+    server.client().ok("SET k 0");
+    server.shut_down("SAVE");
+    let first = std::fs::read(server.dir.join("dump.rdb")).unwrap();
+    server.restart(&place.args(&["--restore-from", &place.url, "--save", "3600 1"]));
+    for count in ["1", "2"] {
+        waits_for_state(&server, "ok");
+        assert_eq!(server.run("INCR k"), count);
+        place.reaches(server.client(), &[]);
+        server.kill();
+        server.start_again();
+    }
+    let kept =
+        Vec::from_iter(kept_files(&server).iter().map(|name| std::fs::read(server.dir.join(name)).unwrap()));
+    assert!(kept.len() == 2 && kept.contains(&first));
 }
 
 #[test]

@@ -10,7 +10,6 @@ use crate::env::Env;
 use crate::env::store::Access;
 use backup::Stamp;
 use backup::catalogue::Catalogue;
-use backup::clock::AHEAD_MS_MAX;
 use backup::mark::Saved;
 use backup::name::{Home, Kind, Name, OwnerId, Term};
 use backup::own_terms::Writer;
@@ -123,10 +122,15 @@ impl<E: Env> Sender<'_, E> {
         if is_marked {
             self.insist("open", async || owner::remove(&shared.env, COPY_FILE).await).await;
         }
-        if objects.newest_stamp() > self.now() + AHEAD_MS_MAX && !shared.env.lacks_rule("B10") {
+        // A single server that begins with a base has a gap in any case, and takes no stamps from other shards.
+        let is_alone = parent.is_none() && self.role.cluster.is_none();
+        let is_ahead = shared.backup.is_of_wrong_clock(objects.newest_stamp(), self.now())
+            || is_alone && objects.newest_stamp() > self.now() + SKEW_MS_MAX as u64;
+        if is_ahead && !shared.env.lacks_rule("B10") {
             self.leave_stamps_behind(&target).await;
             return None;
         }
+        shared.backup.has_stepped_back.store(false, Ordering::Relaxed);
         shared.feed.raise_stamp(objects.newest_stamp() + 1);
         if parent.is_none() && !is_proven && objects.names().any(|name| name.kind == Kind::Ready) {
             self.note_gap("this node has started, or was promoted before it had heard how far the backup is");
@@ -153,11 +157,13 @@ impl<E: Env> Sender<'_, E> {
         let own = state.own_terms().clone().unwrap_or_default();
         let writer = own.writer_of(newest, objects.last_log(newest).map_or(0, |log| log.stamp));
         if self.role.cluster.is_some() {
-            // Another member may have written last, so only a log that grows shows that this cluster is a copy.
-            return if is_proven || writer == Writer::Ended {
-                free
-            } else {
-                self.watch_shard(target, names).await
+            let is_own_term = own.followed.is_none() && own.last().is_some_and(|last| last.term == newest);
+            return match writer {
+                _ if is_proven => free,
+                Writer::Ended => free,
+                Writer::Other if is_own_term => Verdict::Superseded,
+                // Another member may have written last, so only a log that grows shows that this cluster is a copy.
+                _ => self.watch_shard(target, names).await,
             };
         }
         match writer {
@@ -225,19 +231,24 @@ impl<E: Env> Sender<'_, E> {
         _ = tokio::time::timeout(OWNER_LOOK, self.until(|| is_asked() || is_followed() != was_followed))
             .await;
         if is_asked() {
-            self.take_over(place, identity).await;
+            self.take_over(place, newest, identity).await;
             state.is_takeover_asked.store(false, Ordering::Relaxed);
         }
     }
 
-    /// A single server takes a new id, so that all other processes with its old one are foreign.
-    async fn take_over(&self, place: &Place<E>, identity: &mut Identity) {
+    /// A single server takes a new id, so that all other processes with its old one are foreign. A cluster's primary takes the shard's
+    /// term `newest` for its own.
+    async fn take_over(&self, place: &Place<E>, newest: Option<Term>, identity: &mut Identity) {
         let (shared, name) = (self.shared, self.settings.borrow().owner_name.clone());
         shared.backup.report().phase = Phase::Starting;
         let id: OwnerId = match self.role.cluster {
             Some(id) => id,
             None => self.insist("open", async || identity.new_id(shared).await).await,
         };
+        if let Some(term) = newest.filter(|_| self.role.cluster.is_some()) {
+            let location = self.settings.borrow().access.location();
+            owner::change_own_terms(shared, |own| own.succeed(term, location, Stamp::MAX)).await;
+        }
         self.insist("open", async || owner::remove(&shared.env, COPY_FILE).await).await;
         self.insist("open", async || owner::claim(place, id, &name, true).await).await;
         tracing::warn!("BACKUP TAKEOVER has given the backup's place to the id {id}");

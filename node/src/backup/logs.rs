@@ -179,13 +179,13 @@ pub async fn send<E: Env>(sender: &Sender<'_, E>, target: &Target<E>, parent: Op
         let is_last = || (1..=saved.stamp).contains(&shared.backup.last_stamp.load(Ordering::Relaxed));
         let has_ended = is_last();
         if has_ended {
-            note_end(shared, Some(saved.offset)).await;
+            note_end(shared, true).await;
         }
         tell(shared, saved);
         if has_ended {
             // Unless the shutdown is given up, the log ends here.
             sender.until(|| !is_last()).await;
-            note_end(shared, None).await;
+            note_end(shared, false).await;
         }
     }
 }
@@ -201,8 +201,8 @@ async fn note_stamp<E: Env>(shared: &Shared<E>, stamp: Stamp) {
     }
 }
 
-async fn note_end<E: Env>(shared: &Shared<E>, end_offset: Option<u64>) {
-    owner::change_last_term(shared, |own| own.end_offset = end_offset).await;
+async fn note_end<E: Env>(shared: &Shared<E>, has_ended: bool) {
+    owner::change_last_term(shared, |own| own.has_ended = has_ended).await;
 }
 
 /// Whether this part of the stream has only pings, and neither a base nor a replica waits for the store to have it.

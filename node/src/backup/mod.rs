@@ -66,6 +66,7 @@ async fn serve<E: Env>(shared: &Arc<Shared<E>>, place: &str, identity: &mut Iden
             Ok(role) => term::lead(shared, role, &settings, identity).await,
             Err(phase) => {
                 state.is_takeover_asked.store(false, Ordering::Relaxed);
+                state.has_stepped_back.store(false, Ordering::Relaxed);
                 state.report().wait(phase);
                 if phase == Phase::Following {
                     state.report().watch_primary(state.clock.read(shared.env.now()), settings.interval);

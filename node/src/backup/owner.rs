@@ -12,6 +12,7 @@ use backup::own_terms::{OwnTerm, OwnTerms};
 use backup::{Error, Result};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::disk::write_atomic;
 
@@ -107,13 +108,15 @@ pub async fn change_own_terms<E: Env>(shared: &Shared<E>, change: impl FnOnce(&m
     let save = move || {
         let _writing = proto::lock(&state.writing_own_terms);
         let text = state.own_terms().as_ref().map(OwnTerms::encode).unwrap_or_default();
-        if let Err(error) = write_atomic(&*disk, TERMS_FILE, text.as_bytes())
-            && disk.remove(TERMS_FILE).is_ok()
-        {
-            tracing::warn!(
-                "{}. After a restart the backup waits for three intervals",
-                unusable(TERMS_FILE, &error)
-            );
+        let Err(error) = write_atomic(&*disk, TERMS_FILE, text.as_bytes()) else {
+            return state.has_own_terms_failed.store(false, Ordering::Relaxed);
+        };
+        let effect = match disk.remove(TERMS_FILE) {
+            Err(error) if error.kind() != ErrorKind::NotFound => "needs BACKUP TAKEOVER",
+            _ => "waits for three intervals",
+        };
+        if !state.has_own_terms_failed.swap(true, Ordering::Relaxed) {
+            tracing::warn!("{}. After a restart the backup {effect}", unusable(TERMS_FILE, &error));
         }
     };
     shared.env.blocking(save).await;
@@ -179,13 +182,13 @@ pub async fn put_owner<E: Env>(place: &Place<E>, owner: Owner, name: &str) -> Re
     place.put(&place.seal(owner.to_string(), format!("{NAME_PREFIX}{name}").into()).await).await
 }
 
-/// Whether a `backup-owner` gives the right to succeed an owner. One of an earlier release has no name, and any will do.
+/// Whether a `backup-owner` gives the right to succeed an owner. One of an earlier release has no name, and so no heir.
 pub async fn is_heir<E: Env>(place: &Place<E>, owner: Owner, name: &str) -> Result<bool> {
     if name.is_empty() {
         return Ok(false);
     }
     let content = place.read_named(owner.to_string()).await?;
-    Ok(content.is_empty() || content == format!("{NAME_PREFIX}{name}").as_bytes())
+    Ok(content == format!("{NAME_PREFIX}{name}").as_bytes())
 }
 
 /// Whether another process has written logs below `prefix` since the listing `known`, however old that is. It may take three intervals

@@ -1,7 +1,7 @@
 //! What all threads see of continuous backup: the part of the stream that is kept for the store, and what INFO shows.
 
 use backup::Stamp;
-use backup::clock::SteadyClock;
+use backup::clock::{AHEAD_MS_MAX, SteadyClock};
 use backup::mark::{Mark, Saved};
 use backup::name::Term;
 use backup::own_terms::OwnTerms;
@@ -24,17 +24,21 @@ pub(crate) const TERM_OPTION: &str = "shoal-backup-term";
 /// The auxiliary field that orders a snapshot against the backup (B12): `TERM OFFSET`, or `TERM -` if it is newer than all of that term.
 pub(crate) const POSITION_AUX: &[u8] = b"shoal-backup-position";
 /// The store has no objects of this term, so it counts as older than all.
-const BEFORE_ALL: Term = Term(0);
+pub(crate) const BEFORE_ALL: Term = Term(0);
 
 pub struct BackupState {
     feed: Arc<Feed>,
     kept: Mutex<Option<Kept>>,
     report: Mutex<Report>,
     pub clock: Arc<SteadyClock>,
+    /// The clock of this primary has stepped back, and no term has begun since.
+    pub has_stepped_back: AtomicBool,
     /// `None`: the file has not been read.
     own_terms: Mutex<Option<OwnTerms>>,
     /// Held while that file is written.
     pub writing_own_terms: Mutex<()>,
+    /// The last write of that file has failed, and the log has said so.
+    pub has_own_terms_failed: AtomicBool,
     /// The newest term that this process has found in the store, written there, or heard of from its primary.
     known_term: Mutex<Option<Term>>,
     /// No write follows the snapshot that is being saved.
@@ -127,7 +131,10 @@ impl Report {
     /// Whether uploads are refused for lack of room, in the words of S3's kin or of a file system.
     pub fn is_store_full(&self) -> bool {
         let says_so = |text: &String| {
-            ["quota", "storagefull", "no space left"].iter().any(|word| text.to_lowercase().contains(word))
+            let text = text.to_lowercase();
+            ["quotaexceeded", "quota exceeded", "storagefull", "no space left"]
+                .iter()
+                .any(|words| text.contains(words))
         };
         ["log", "base"].iter().filter_map(|job| self.troubles.get(job)).any(says_so)
     }
@@ -175,8 +182,10 @@ impl BackupState {
             kept: Mutex::default(),
             report: Mutex::default(),
             clock: Arc::default(),
+            has_stepped_back: AtomicBool::new(false),
             own_terms: Mutex::default(),
             writing_own_terms: Mutex::default(),
+            has_own_terms_failed: AtomicBool::new(false),
             known_term: Mutex::default(),
             is_saving_last: AtomicBool::new(false),
             followers: Mutex::default(),
@@ -196,6 +205,11 @@ impl BackupState {
     /// To be taken before the feed's lock.
     pub fn kept(&self) -> MutexGuard<'_, Option<Kept>> {
         lock(&self.kept)
+    }
+
+    /// B10: whether a term that begins must leave a stamp behind, since a wrong clock has given it.
+    pub fn is_of_wrong_clock(&self, stamp: Stamp, now: Stamp) -> bool {
+        stamp > now + if self.has_stepped_back.load(Ordering::Relaxed) { 0 } else { AHEAD_MS_MAX }
     }
 
     pub fn own_terms(&self) -> MutexGuard<'_, Option<OwnTerms>> {

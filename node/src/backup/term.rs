@@ -101,7 +101,7 @@ pub struct Target<E> {
 pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settings, identity: &mut Identity) {
     let term = Term(if shared.env.lacks_rule("B7") { 0 } else { shared.env.rand() });
     let now = shared.backup.clock.read(shared.env.now());
-    if shared.feed.stamp() > now + AHEAD_MS_MAX && !shared.env.lacks_rule("B10") {
+    if shared.backup.is_of_wrong_clock(shared.feed.stamp(), now) && !shared.env.lacks_rule("B10") {
         shared.backup.forget_stream();
         shared.backup.report().forget_moments(now);
         shared.feed.restart_stamp(now);

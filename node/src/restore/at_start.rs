@@ -3,15 +3,17 @@
 use super::newer;
 use super::scratch::Scratch;
 use super::{
-    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, fetch, leaves_it_to_regions, shown_progress,
-    wait_after,
+    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, drop_later_owners, fetch, leaves_it_to_regions,
+    shown_progress, wait_after,
 };
 use crate::backup::bases::Temporary;
 use crate::backup::owner::{self, Identity, unusable};
+use crate::backup::state::BEFORE_ALL;
 use crate::env::Env;
 use crate::persist::{PersistInbox, PersistRequest};
 use crate::shared::Shared;
 use backup::moment::Moment;
+use backup::name::SINGLE;
 use backup::plan::Backup;
 use backup::{Error, Result, Stamp, moment};
 use regions::Registry;
@@ -99,11 +101,13 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
     }
     let place = wish.open(shared).await?;
     let mut backup = place.survey().await?;
-    if has_files {
-        // The place may have gone to another server since.
-        let id = Identity::default().id(shared).await?;
-        let own = place.owners().await?.into_iter().rfind(|owner| owner.id == id);
-        backup.shards.retain(|home, _| own.is_some_and(|own| home.number <= own.number));
+    if wish.is_own_place() {
+        let (id, owners) = (Identity::default().id(shared).await?, place.owners().await?);
+        let homes = newer::own_homes(&backup, &owners, id, SINGLE);
+        wish.request.after = homes.iter().rev().find_map(|objects| objects.last_term()).or(Some(BEFORE_ALL));
+        if has_files {
+            drop_later_owners(&mut backup, &owners, id);
+        }
     }
     let is_repeated = wish.is_own_place() && shared.settings().saves_nothing();
     if is_repeated && has_gone_on(shared, &place, &backup, wish.moment).await? {
@@ -182,7 +186,7 @@ async fn merged<E: Env>(env: &E, mut parts: Vec<Fetched>, wish: &Wish) -> Result
         scratch.add_file(&part.file, part.bytes).await?;
     }
     let file = Temporary { disk: env.disk(), path: format!("{}all.rdb.part", wish.request.prefix) };
-    scratch.save(&file).await.map(|_| file)
+    scratch.save(&file, wish.request.after).await.map(|_| file)
 }
 
 /// The data are loaded. A server that saves nothing must not find them again at its next start, when the place has newer ones.

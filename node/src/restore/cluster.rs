@@ -10,8 +10,8 @@
 use super::newer::{self, Snapshot};
 use super::scratch::CHUNK_BYTES;
 use super::{
-    Fetched, PENDING_FILE, Request, TEMPORARY_PREFIX, Wish, aside, fetch, leaves_it_to_regions,
-    shown_progress, wait_after,
+    Fetched, PENDING_FILE, Request, TEMPORARY_PREFIX, Wish, aside, drop_later_owners, fetch,
+    leaves_it_to_regions, shown_progress, wait_after,
 };
 use crate::backup::bases::RDB_VERSION;
 use crate::backup::owner::{self, unusable};
@@ -277,7 +277,8 @@ async fn restore<E: Env>(
     let wish = Wish::of(shared).expect("it is set");
     let place = wish.open(shared).await?;
     let mut backup = place.survey().await?;
-    let own = place.owners().await?.into_iter().rfind(|owner| owner.id.0 == topology.cluster.0);
+    let (id, owners) = (proto::NodeId(topology.cluster.0), place.owners().await?);
+    let own = owners.iter().rfind(|owner| owner.id == id);
     let plan = match at {
         Some(at) => {
             // Shards that are done have begun their own backup.
@@ -285,7 +286,7 @@ async fn restore<E: Env>(
             backup.plan(at, false)?
         }
         None if own.is_some() => {
-            backup.shards.retain(|home, _| own.is_some_and(|own| home.number <= own.number));
+            drop_later_owners(&mut backup, &owners, id);
             match backup.plan(Moment::End, false) {
                 Err(Error::Empty) if wish.is_own_place() => {
                     return wish.check_first_start(shared, &backup).await;

@@ -3,13 +3,14 @@
 use super::Place;
 use super::expiry::{self, Expiry};
 use super::scratch::{Flash, Progress, Scratch};
-use super::slot_filter::SlotFilter;
+use super::slot_filter::{SlotFilter, membership};
 use crate::backup::bases::{RDB_VERSION, Temporary};
 use crate::env::Env;
 use crate::persist::slot_copy::{Restorer, SlotCopy};
 use crate::persist::{Applier, SnapshotRequest, SnapshotStart, snapshot};
 use ::search::definitions::Definitions;
 use backup::catalogue::Replay;
+use backup::name::Term;
 use backup::plan::{Backup, Plan};
 use backup::{Error, Result, Stamp};
 use proto::resp::encode_command;
@@ -27,6 +28,8 @@ pub struct Request {
     pub prefix: String,
     /// `None`: all.
     pub slots: Option<Vec<SlotRange>>,
+    /// B12: the files say that they are newer than all of this term.
+    pub after: Option<Term>,
 }
 
 /// One part. Its file is removed when this is dropped.
@@ -91,7 +94,7 @@ pub async fn fetch<E: Env>(
         let (moment, engine) = (part.replay.until, &scratch.shared.engine);
         let expired = expiry::settle(&scratch, request.expiry, moment as i64);
         let file = Temporary { disk: place.env.disk(), path: format!("{}{number}.rdb.part", request.prefix) };
-        let (keys, bytes) = scratch.save(&file).await?;
+        let (keys, bytes) = scratch.save(&file, request.after).await?;
         let libraries =
             engine.scripts.libraries.set().libraries.values().map(|library| library.text.to_vec()).collect();
         let (databases, definitions) = (engine.keyspace.databases(), engine.search.defined());
@@ -135,12 +138,6 @@ async fn load_base<E: Env>(
         first_error.get_or_insert(error);
         replay = older;
     }
-}
-
-fn membership(ranges: &[SlotRange]) -> impl Fn(Slot) -> bool + use<> {
-    let mut is_in = vec![false; Slot::COUNT];
-    ranges.iter().for_each(|range| is_in[range.first.index()..=range.last.index()].fill(true));
-    move |slot| is_in[slot.index()]
 }
 
 /// Keys that have gone to another shard one by one: database, key, and a command that makes it.

@@ -26,7 +26,7 @@ use crate::config::backup::{Settings, access};
 use crate::env::Env;
 use crate::shared::Shared;
 use backup::moment::Moment;
-use backup::name::{self, Name, OwnerId};
+use backup::name::{self, Name, Owner, OwnerId};
 use backup::plan::{Backup, Plan};
 use backup::{Error, Result};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl Wish {
         let flash =
             flash.map(|folder| Flash { folder: folder.into(), maxmemory: config.get("maxmemory").into() });
         let expiry = if config.get("restore-expiry") == "shift" { Expiry::Shift } else { Expiry::Keep };
-        let request = Request { expiry, flash, prefix: TEMPORARY_PREFIX.into(), slots: None };
+        let request = Request { expiry, flash, prefix: TEMPORARY_PREFIX.into(), slots: None, after: None };
         let moment = Moment::parse(config.get("restore-at")).expect("checked when it was set");
         Some(Wish { access, moment, request, backup: Settings::of(&config) })
     }
@@ -126,6 +126,12 @@ impl Wish {
         }
         Ok(())
     }
+}
+
+/// The place may have gone to another server or cluster since `id` has written there.
+fn drop_later_owners(backup: &mut Backup, owners: &[Owner], id: OwnerId) {
+    let own = owners.iter().rfind(|owner| owner.id == id);
+    backup.shards.retain(|home, _| own.is_some_and(|own| home.number <= own.number));
 }
 
 /// Other regions have newer keys than any backup, and would not notice that old ones have taken their place.

@@ -7,8 +7,9 @@ use crate::backup::state::POSITION_AUX;
 use crate::env::Env;
 use crate::shared::Shared;
 use backup::catalogue::Catalogue;
-use backup::name::{OwnerId, SINGLE, Term};
+use backup::name::{Owner, OwnerId, SINGLE, Term};
 use backup::own_terms::Writer;
+use backup::plan::Backup;
 use backup::{Error, Result, Stamp};
 use proto::ShardId;
 use std::sync::Arc;
@@ -16,8 +17,6 @@ use storage::rdb::{Decoder, Event, LoadOptions};
 
 /// The auxiliary fields that count here stand before those of any length.
 const HEAD_BYTES: usize = 4096;
-/// An RDB file that is older than the backup stays, with this behind its name.
-const OLDER_SUFFIX: &str = ".before-restore";
 
 /// What the head of an RDB file says of its age.
 #[derive(Clone, Copy, Default)]
@@ -26,6 +25,16 @@ pub(super) struct Snapshot {
     position: Option<(Term, Option<u64>)>,
     /// Its field `ctime`, which has whole seconds.
     saved_ms: Option<Stamp>,
+}
+
+impl Snapshot {
+    /// Its name once the backup has replaced it. Without a position only a clock says that it is older, so no other file takes that name.
+    fn kept_name(&self, dbfilename: &str) -> String {
+        match (self.position, self.saved_ms) {
+            (None, Some(saved_ms)) => format!("{dbfilename}.before-restore-{}", saved_ms / 1000),
+            _ => format!("{dbfilename}.before-restore"),
+        }
+    }
 }
 
 /// The node's RDB file, if only the store can say whether it is the newest. The node has data files.
@@ -70,7 +79,8 @@ pub(super) async fn is_backup_newer<E: Env>(
         ))),
         Ok(true) => {
             tracing::warn!(
-                "restore-from: the backup is newer than {dbfilename}, and is loaded in its place. The file stays as {dbfilename}{OLDER_SUFFIX}"
+                "restore-from: the backup is newer than {dbfilename}, and is loaded in its place. The file stays as {}",
+                snapshot.kept_name(&dbfilename)
             );
             Ok(true)
         }
@@ -91,10 +101,7 @@ async fn compare<E: Env>(
         Some(member) => member,
         None => (Identity::default().id(shared).await?, SINGLE),
     };
-    let owners = place.owners().await?;
-    let is_own = |number: u32| owners.iter().any(|owner| owner.number == number && owner.id == id);
-    let homes = backup.shards.iter().filter(|(home, _)| home.shard == shard && is_own(home.number));
-    let homes = Vec::from_iter(homes.map(|(_, objects)| objects));
+    let homes = own_homes(&backup, &place.owners().await?, id, shard);
     shared.backup.note_term(homes.last().and_then(|objects| objects.last_term()));
     let restorable = |(at, objects): (usize, &&Catalogue)| Some((at, objects.newest_restorable()?));
     let Some((at, (log, since))) = homes.iter().enumerate().rev().find_map(restorable) else {
@@ -119,14 +126,26 @@ async fn compare<E: Env>(
     })
 }
 
+/// What a shard has written under each number of its owner `id`, the oldest first.
+pub(super) fn own_homes<'a>(
+    backup: &'a Backup,
+    owners: &[Owner],
+    id: OwnerId,
+    shard: ShardId,
+) -> Vec<&'a Catalogue> {
+    let is_own = |number: u32| owners.contains(&Owner { number, id });
+    let homes = backup.shards.iter().filter(|(home, _)| home.shard == shard && is_own(home.number));
+    homes.map(|(_, objects)| objects).collect()
+}
+
 /// Moves the RDB file out of the way of a restore, if there is one.
 pub(super) async fn keep_snapshot<E: Env>(shared: &Shared<E>) -> Result<()> {
     let (disk, path) = (shared.env.disk(), shared.settings().dbfilename.clone());
-    let rename =
-        move || match disk.rename(&path, &format!("{path}{OLDER_SUFFIX}")).and_then(|()| disk.sync_dir("")) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(unusable(&path, &error)),
-            _ => Ok(()),
-        };
+    let kept = read_head(shared).await?.kept_name(&path);
+    let rename = move || match disk.rename(&path, &kept).and_then(|()| disk.sync_dir("")) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(unusable(&path, &error)),
+        _ => Ok(()),
+    };
     shared.env.blocking(rename).await
 }
 
@@ -135,7 +154,10 @@ async fn read_head<E: Env>(shared: &Shared<E>) -> Result<Snapshot> {
     let (disk, path) = (shared.env.disk(), shared.settings().dbfilename.clone());
     let read = move || {
         let mut head = vec![0; HEAD_BYTES];
-        let len = disk.read_at(&path, 0, &mut head).map_err(|error| unusable(&path, &error))?;
+        let len = match disk.read_at(&path, 0, &mut head) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+            result => result.map_err(|error| unusable(&path, &error))?,
+        };
         head.truncate(len);
         Ok(head)
     };

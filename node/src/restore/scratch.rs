@@ -15,7 +15,7 @@ use ::search::definitions::Definitions;
 use backup::catalogue::Replay;
 use backup::log::{Entry, LogReader};
 use backup::mark::Mark;
-use backup::name::{Kind, Name, SINGLE};
+use backup::name::{Kind, Name, SINGLE, Term};
 use backup::object::{BaseEnd, read_log};
 use backup::plan::Backup;
 use backup::{Error, Result, Stamp};
@@ -277,8 +277,11 @@ impl<E: Env> Scratch<E> {
         }
     }
 
-    /// Writes a durable RDB file into the node's directory. Returns the numbers of its keys and bytes.
-    pub async fn save(&self, file: &Temporary) -> Result<(u64, u64)> {
+    /// Writes a durable RDB file into the node's directory. Returns the numbers of its keys and bytes. `after`: as in a `Request`.
+    pub async fn save(&self, file: &Temporary, after: Option<Term>) -> Result<(u64, u64)> {
+        if after.is_some() {
+            self.shared.backup.note_term(after);
+        }
         let mut sink = FileSink::new(&self.shared.env, &file.path, |_| {});
         let request = SnapshotRequest { version: Some(RDB_VERSION), ..SnapshotRequest::default() };
         let done = snapshot(&self.shared, &request, &mut sink)

@@ -7,23 +7,31 @@ use proto::resp::encode_command;
 use proto::{Slot, SlotRange};
 
 pub(super) struct SlotFilter {
-    is_wanted: Vec<bool>,
+    is_wanted: Box<dyn Fn(Slot) -> bool>,
     table: Table,
     /// A wanted key may depend on one that was left out, so the replay is void.
     pub is_crossed: bool,
 }
 
+pub(super) fn membership(ranges: &[SlotRange]) -> impl Fn(Slot) -> bool + use<> {
+    let mut is_in = vec![false; Slot::COUNT];
+    for range in ranges {
+        is_in[range.first.index()..=range.last.index()].fill(true);
+    }
+    move |slot| is_in[slot.index()]
+}
+
 impl SlotFilter {
     pub fn new(slots: &[SlotRange]) -> SlotFilter {
-        let mut is_wanted = vec![false; Slot::COUNT];
-        for range in slots {
-            is_wanted[range.first.index()..=range.last.index()].fill(true);
+        SlotFilter {
+            is_wanted: Box::new(membership(slots)),
+            table: crate::commands::table(),
+            is_crossed: false,
         }
-        SlotFilter { is_wanted, table: crate::commands::table(), is_crossed: false }
     }
 
     pub fn wants(&self, slot: Slot) -> bool {
-        self.is_wanted[slot.index()]
+        (self.is_wanted)(slot)
     }
 
     /// Appends the part of a command that is about wanted keys. `raw` is the whole of it.

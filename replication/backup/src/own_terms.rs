@@ -1,7 +1,7 @@
 //! What a node knows of the terms that it has written (B9). It keeps this in a file, and compares it with the store when it begins a term.
 //!
 //! ```text
-//! TERM STAMP_MAX END_OFFSET PLACE      one line for each term, the oldest first; END_OFFSET is - while the term may go on
+//! TERM STAMP_MAX ended|- PLACE         one line for each term, the oldest first; - while the term may go on
 //! replica PLACE                        the node has followed a primary since, which writes there
 //! ```
 //!
@@ -27,8 +27,8 @@ pub struct OwnTerm {
     pub term: Term,
     /// It has sent no log with a higher stamp. 0: it has sent none.
     pub stamp_max: Stamp,
-    /// Where its log ends, if the node was shut down after its last upload.
-    pub end_offset: Option<u64>,
+    /// The node was shut down after its last upload.
+    pub has_ended: bool,
     /// As `Address::location` gives it.
     pub location: String,
 }
@@ -52,7 +52,7 @@ impl OwnTerms {
         match self.find(term) {
             _ if self.followed.is_some() => Writer::Other,
             Some(own) if log_stamp > own.stamp_max => Writer::Other,
-            Some(own) if own.end_offset.is_some() => Writer::Ended,
+            Some(own) if own.has_ended => Writer::Ended,
             Some(_) => Writer::Interrupted,
             None if self.terms.is_empty() => Writer::Unknown,
             None => Writer::Other,
@@ -82,9 +82,9 @@ impl OwnTerms {
     /// Another's term counts as the node's own from now on, up to the stamp.
     pub fn succeed(&mut self, term: Term, location: String, stamp_max: Stamp) {
         match self.terms.iter_mut().find(|own| own.term == term) {
-            Some(own) if self.followed.is_none() && own.end_offset.is_some() => {}
+            Some(own) if self.followed.is_none() && own.has_ended => {}
             Some(own) => own.stamp_max = stamp_max,
-            None => self.terms.push(OwnTerm { term, stamp_max, end_offset: None, location }),
+            None => self.terms.push(OwnTerm { term, stamp_max, has_ended: false, location }),
         }
         self.followed = None;
     }
@@ -97,14 +97,14 @@ impl OwnTerms {
         while self.terms.len() >= TERMS_MAX {
             self.terms.remove(usize::from(predecessor.is_some_and(|(term, _)| term == self.terms[0].term)));
         }
-        self.terms.push(OwnTerm { term, stamp_max: 0, end_offset: None, location });
+        self.terms.push(OwnTerm { term, stamp_max: 0, has_ended: false, location });
         self.followed = None;
     }
 
     pub fn encode(&self) -> String {
         let mut text = String::new();
-        for OwnTerm { term, stamp_max, end_offset, location } in &self.terms {
-            let end = end_offset.map_or("-".into(), |offset| offset.to_string());
+        for OwnTerm { term, stamp_max, has_ended, location } in &self.terms {
+            let end = if *has_ended { "ended" } else { "-" };
             _ = writeln!(text, "{:016x} {stamp_max} {end} {location}", term.0);
         }
         if let Some(location) = &self.followed {
@@ -126,7 +126,7 @@ impl OwnTerms {
             all.terms.push(OwnTerm {
                 term: Term(u64::from_str_radix(term, 16).ok()?),
                 stamp_max: stamp_max.parse().ok()?,
-                end_offset: if end == "-" { None } else { Some(end.parse().ok()?) },
+                has_ended: end != "-",
                 location: location.into(),
             });
         }
@@ -138,7 +138,7 @@ impl OwnTerms {
 mod tests {
     use super::*;
 
-    const FILE: &str = "0000000000000001 500 70 file:///a\n0000000000000002 900 - file:///b\n";
+    const FILE: &str = "0000000000000001 500 ended file:///a\n0000000000000002 900 - file:///b\n";
 
     #[test]
     fn the_file_and_the_store_show_who_has_written_last() {

@@ -11,6 +11,9 @@ use crate::{Error, Result, Stamp, retention};
 use proto::{ShardId, Slot, SlotRange};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// B10: a moment so soon after the last window may be on its way. An earlier owner's number has it only by a clock that was ahead.
+const UPLOAD_MS_MAX: u64 = 60_000;
+
 /// All that a place has, but the contents of bases and logs.
 #[derive(Default)]
 pub struct Backup {
@@ -117,6 +120,9 @@ impl Backup {
                 }
                 self.check_tables(number, at)?;
                 begun = begun.or(self.sources(number, at).map(|_| number));
+                if windows.last().is_some_and(|last| (last.to..last.to + UPLOAD_MS_MAX).contains(&at)) {
+                    break;
+                }
                 continue;
             }
             for last in self
@@ -190,7 +196,10 @@ impl Backup {
     }
 
     fn outside(&self, at: Stamp) -> Error {
-        let windows = self.windows();
+        let mut windows = self.windows();
+        if windows.iter().any(|window| window.contains(at)) {
+            windows = self.numbers().last().map(|number| self.windows_of(*number)).unwrap_or_default();
+        }
         let (before, after) = windows.split_at(windows.partition_point(|window| window.to < at));
         let nearest: Vec<String> = before
             .last()

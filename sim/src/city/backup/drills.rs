@@ -8,6 +8,7 @@ use super::store::{Faultless, SimStore};
 use crate::city::client::{Answer, Client};
 use crate::city::env::SimEnv;
 use crate::city::run::{host, name, single_server};
+use backup::moment::Moment;
 use gossip::rng::Rng;
 use node::restore::Place;
 use proto::resp::Value;
@@ -32,6 +33,8 @@ const STAY_LOOKS_MAX: u64 = 400;
 enum Event {
     Save,
     Restart(Stop),
+    /// Production's clock is set back for good, by so many ms.
+    StepBack(i64),
     /// A second server runs, while production runs too or is stopped.
     Beside(Second, Option<Stop>),
 }
@@ -135,8 +138,9 @@ impl Operator {
     fn draw(&mut self) -> Event {
         let stop = if self.rng.chance(500) { Stop::Crash } else { Stop::Shutdown };
         let second = [Second::Drill, Second::Copy, Second::DetachedReplica][self.rng.below(3) as usize];
-        match self.rng.below(5) {
+        match self.rng.below(6) {
             0 => Event::Save,
+            5 => Event::StepBack([3000, 50_000][self.rng.below(2) as usize]),
             1 | 2 => Event::Restart(stop),
             _ => Event::Beside(second, self.rng.chance(600).then_some(stop)),
         }
@@ -144,7 +148,7 @@ impl Operator {
 
     async fn play(&mut self, event: Event) -> Result<(), String> {
         // Some restarts follow each other before the backup has begun again.
-        if matches!(event, Event::Beside(..)) || self.rng.chance(600) {
+        if matches!(event, Event::Beside(..) | Event::StepBack(_)) || self.rng.chance(600) {
             self.check_backup().await?;
         }
         self.write().await?;
@@ -160,7 +164,29 @@ impl Operator {
                 self.envs[PRODUCTION].shift_clock(shift_ms - std::mem::replace(&mut self.shift_ms, shift_ms));
                 self.start().await
             }
+            Event::StepBack(ms) => self.step_back(ms).await,
             Event::Beside(second, stop) => self.run_second(second, stop).await,
+        }
+    }
+
+    /// Once the step has lasted, a restore of the present has all writes.
+    async fn step_back(&mut self, ms: i64) -> Result<(), String> {
+        self.envs[PRODUCTION].shift_clock(-ms);
+        self.shift_ms -= ms;
+        tokio::time::sleep(Duration::from_secs(35)).await;
+        self.check_backup().await?;
+        self.write().await?;
+        let time = self.ask(PRODUCTION, &["TIME"]).await?;
+        let seconds: Option<u64> = time.as_list().and_then(|time| time[0].as_text()?.parse().ok());
+        let (count, moment) = (self.count, (seconds.ok_or("TIME has no seconds")? + 2) * 1000);
+        if self.restore(Some(moment)).await.is_ok_and(|(restored, _)| restored != count) {
+            return Err("a restore of a moment that is not uploaded yet has old data".into());
+        }
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        self.check_backup().await?;
+        match self.restore(Some(moment)).await? {
+            (restored, _) if restored == count => Ok(()),
+            (restored, _) => Err(format!("a restore after a step back has {restored}, not {count}")),
         }
     }
 
@@ -268,7 +294,7 @@ impl Operator {
         self.until_reply(PRODUCTION, &["INFO", "backup"], |info| has_state(info, "ok")).await?;
         let mut latest = Err(String::new());
         for _ in 0..LOOKS_MAX {
-            latest = self.restore_latest().await;
+            latest = self.restore(None).await;
             match latest {
                 Ok((_, true)) => return Err("the second server writes the backup".into()),
                 Ok((count, false)) if count == self.count => {
@@ -281,12 +307,13 @@ impl Operator {
         Err(format!("the backup has {latest:?}, not {}", self.count))
     }
 
-    /// The counter, and whether the second server's key is there.
-    async fn restore_latest(&self) -> Result<(i64, bool), String> {
+    /// The counter, and whether the second server's key is there. `None`: the latest moment.
+    async fn restore(&self, moment: Option<u64>) -> Result<(i64, bool), String> {
         let text = |error: backup::Error| error.to_string();
         let place = Place::open(&self.envs[2], &Default::default(), false).await.map_err(text)?;
         let backup = place.survey().await.map_err(text)?;
-        let keys = judge::restore(&place, &backup, backup.windows().last().ok_or("no window")?.to).await?;
+        let latest = backup.plan(Moment::Latest, false).map_err(text)?.moment;
+        let keys = judge::restore(&place, &backup, moment.unwrap_or(latest)).await?;
         Ok((judge::number(&keys, "count").unwrap_or(0), keys.contains_key(&b"other"[..])))
     }
 
