@@ -96,6 +96,45 @@ fn any_node_answers_for_all_documents() {
 }
 
 #[test]
+fn a_profile_has_the_results_of_all_shards() {
+    let cluster = Cluster::start();
+    create(&cluster);
+    fill(&cluster);
+    let queries =
+        [("SEARCH", "@n:[0_9] SORTBY n RETURN 1 n"), ("AGGREGATE", "* GROUPBY 0 REDUCE COUNT 0 AS c")];
+    for (style, protocol) in [("redis", 2), ("redis", 3), ("redis-stack", 2), ("redis-stack", 3)] {
+        for node in &cluster.nodes {
+            node.client().ok(&format!("CONFIG SET search-replies {style}"));
+        }
+        let mut client = cluster.nodes[2].client();
+        client.ok(&format!("HELLO {protocol}"));
+        for (kind, query) in queries {
+            let call = |client: &mut Client, line: String| {
+                client.try_call(&Vec::from_iter(line.split(' ').map(|word| word.replace('_', " ")))).unwrap()
+            };
+            let results = call(&mut client, format!("FT.{kind} docs {query}"));
+            let (found, profile) =
+                match call(&mut client, format!("FT.PROFILE docs {kind} LIMITED QUERY {query}")) {
+                    Value::Array(both) => (both[0].clone(), both[1].clone()),
+                    Value::Map(pairs) if style == "redis" => (pairs[0].1.clone(), pairs[1].1.clone()),
+                    Value::Map(pairs) => (Value::Map(pairs[..5].to_vec()), pairs[5].1.clone()),
+                    other => panic!("{other:?}"),
+                };
+            assert_eq!(found, results, "{style} {protocol}");
+            assert!(format!("{profile:?}").contains("Iterators profile"), "{profile:?}");
+        }
+    }
+    let mut client = cluster.nodes[0].client();
+    assert_eq!(
+        ask(&mut client, "FT.PROFILE docs AGGREGATE QUERY * WITHCURSOR"),
+        "FT.PROFILE does not support cursor"
+    );
+    client.ok("MULTI");
+    client.ok("FT.PROFILE docs SEARCH QUERY *");
+    assert!(ask(&mut client, "EXEC").contains("can't be part of a transaction"));
+}
+
+#[test]
 fn who_may_not_read_all_keys_may_not_change_indexes() {
     const REFUSED: &str = "NOPERM This command needs permission to read all keys";
     let cluster = Cluster::start();

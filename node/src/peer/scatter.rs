@@ -72,7 +72,17 @@ pub(crate) fn on_behalf_of(user: &[u8], words: &[&[u8]]) -> Arc<Vec<u8>> {
 
 /// As [`on_behalf_of`], as far as these ACL rules allow it too.
 pub(crate) fn within_rules(user: &[u8], rules: &[Vec<u8>], words: &[&[u8]]) -> Arc<Vec<u8>> {
-    let route = [b"CLUSTER", &b"ROUTE"[..], user, b"3"].into_iter().chain(rules.iter().map(Vec::as_slice));
+    routed(user, b"3", rules, words)
+}
+
+/// As [`on_behalf_of`], in the protocol of a client.
+pub(crate) fn in_protocol(user: &[u8], is_resp3: bool, words: &[&[u8]]) -> Arc<Vec<u8>> {
+    routed(user, if is_resp3 { b"3" } else { b"2" }, &[], words)
+}
+
+fn routed(user: &[u8], protocol: &[u8], rules: &[Vec<u8>], words: &[&[u8]]) -> Arc<Vec<u8>> {
+    let route =
+        [b"CLUSTER", &b"ROUTE"[..], user, protocol].into_iter().chain(rules.iter().map(Vec::as_slice));
     let mut commands = Vec::new();
     encode_command(&Vec::from_iter(route), &mut commands);
     encode_command(words, &mut commands);

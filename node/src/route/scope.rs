@@ -26,7 +26,7 @@ const SCOPES: &[(Scope, &str)] = &[
         Scope::AllShards,
         "dbsize flushall flushdb keys randomkey scan wait waitaof info graph.list script|exists script|flush script|kill script|load \
          function|delete function|flush function|kill function|load function|restore function|stats ft.aggregate ft.hybrid ft.info \
-         ft.search ft.spellcheck ft.tagvals ts.mget ts.mrange ts.mrevrange ts.queryindex ts.querylabels",
+         ft.profile ft.search ft.spellcheck ft.tagvals ts.mget ts.mrange ts.mrevrange ts.queryindex ts.querylabels",
     ),
     (Scope::AllNodes(Join::AllSucceeded), "save bgsave bgrewriteaof client|pause client|unpause"),
     (Scope::AllNodes(Join::Min), "lastsave"),
@@ -49,7 +49,7 @@ const SCOPES: &[(Scope, &str)] = &[
     ),
     (
         Scope::Node,
-        "acl backup changes client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor ft.profile \
+        "acl backup changes client|kill client|list client|unblock command commandlog config|get config|resetstat config|rewrite debug ft.cursor \
          graph.config graph.info hotkeys latency lolwut memory mirror module monitor observe pfselftest \
          role script|show shutdown slowlog time",
     ),
@@ -116,9 +116,8 @@ mod tests {
         assert!(wrong.is_empty(), "{wrong:?}");
     }
 
-    /// They have the flags of reads or writes, as in Redis and its modules. FT.PROFILE shows the work of one node.
-    const ABOUT_NO_KEYS: [&str; 6] =
-        ["lolwut", "ft.config|help", "ft.cursor", "ft.profile", "graph.config", "graph.info"];
+    /// They have the flags of reads or writes, as in Redis and its modules.
+    const ABOUT_NO_KEYS: [&str; 5] = ["lolwut", "ft.config|help", "ft.cursor", "graph.config", "graph.info"];
 
     #[test]
     fn each_listed_name_is_a_command() {

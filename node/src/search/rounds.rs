@@ -30,8 +30,12 @@ pub struct Query {
 impl Query {
     /// The command has an index and a query.
     pub fn of<E: Env>(cx: &HostCx<E>, settings: Defaults) -> Query {
-        let args = cx.args[1..].iter().map(|arg| arg.to_vec()).collect();
-        Query { user: Question::user(cx).to_vec(), name: &cx.spec.full_name, args, settings }
+        Query::named(cx, &cx.spec.full_name, &cx.args[1..], settings)
+    }
+    /// Another command than the client's, with its rights. `args` begin with the index.
+    pub fn named<E: Env>(cx: &HostCx<E>, name: &'static str, args: &[&[u8]], settings: Defaults) -> Query {
+        let args = args.iter().map(|arg| arg.to_vec()).collect();
+        Query { user: Question::user(cx).to_vec(), name, args, settings }
     }
 
     /// The parts of all primaries. `Err`: the text for the client.

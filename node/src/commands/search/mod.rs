@@ -5,13 +5,14 @@
 
 mod change;
 mod config;
+mod profile;
 
 pub use config::CONFIG;
 
 use crate::env::Env;
 use crate::env::task::spawn_local;
 use crate::search::ask;
-use crate::search::rounds::{Parts, Query};
+use crate::search::rounds::Query;
 use crate::worker::host::{Functions, HostCx};
 use ::search::aggregate::Aggregate;
 use ::search::hybrid::{Candidate, Hybrid};
@@ -46,8 +47,8 @@ fn scatter<E: Env>(
     join: impl FnOnce(&[&[u8]], &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     let (shared, question) = (cx.shared().clone(), ask::Question::of(cx));
-    let asked = async move { Ok((ask::ask_all(&shared, &question).await?, Warnings::default())) };
-    answer(cx, asked, 0, |parts, _, out| join(parts, out))
+    let asked = async move { ask::ask_all(&shared, &question).await };
+    answer(cx, asked, 0, |parts, out| join(&slices(&parts), out))
 }
 
 /// The same for a query. `timeout_ms`: for their answers; 0: none.
@@ -56,19 +57,19 @@ fn scatter_query<E: Env>(
     timeout_ms: u64,
     join: impl FnOnce(&[&[u8]], Warnings, &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
-    answer(
-        cx,
-        Query::of(cx, cx.shared().engine.search.defaults()).ask_all(cx.shared().clone()),
-        timeout_ms,
-        join,
-    )
+    let asked = Query::of(cx, cx.shared().engine.search.defaults()).ask_all(cx.shared().clone());
+    answer(cx, asked, timeout_ms, |(parts, warnings), out| join(&slices(&parts), warnings, out))
 }
 
-fn answer<E: Env>(
+fn slices(parts: &[Vec<u8>]) -> Vec<&[u8]> {
+    parts.iter().map(Vec::as_slice).collect()
+}
+
+fn answer<E: Env, T: 'static>(
     cx: &HostCx<E>,
-    asked: impl Future<Output = Result<Parts, String>> + 'static,
+    asked: impl Future<Output = Result<T, String>> + 'static,
     timeout_ms: u64,
-    join: impl FnOnce(&[&[u8]], Warnings, &mut Reply) -> SearchResult<()> + 'static,
+    join: impl FnOnce(T, &mut Reply) -> SearchResult<()> + 'static,
 ) -> Outcome {
     let reply = cx.pending_reply();
     spawn_local(async move {
@@ -79,10 +80,8 @@ fn answer<E: Env>(
                 .unwrap_or_else(|_| Err(TIMED_OUT.to_string())),
         };
         reply.answer(|out| {
-            let joined = parts.and_then(|(parts, warnings)| {
-                let parts: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
-                join(&parts, warnings, out).map_err(|error| error.into_text().into_owned())
-            });
+            let joined =
+                parts.and_then(|parts| join(parts, out).map_err(|error| error.into_text().into_owned()));
             if let Err(text) = joined {
                 out.error(&text);
             }
@@ -96,11 +95,16 @@ fn run_search<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     find(cx, || no_such_index(cx.args[1]))?;
     let style = cx.shared().engine.search.reply_style();
     scatter_query(cx, search.timeout_ms(), move |parts, warnings, out| {
-        let mut found = search.join(parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?);
-        found.warnings = warnings;
+        let found = join_found(&search, parts, warnings)?;
         style.write(out, |out| search.reply(&found, out));
         Ok(())
     })
+}
+
+fn join_found(search: &Search, parts: &[&[u8]], warnings: Warnings) -> SearchResult<Found> {
+    let mut found = search.join(parts.iter().map(|part| Found::read(part)).collect::<SearchResult<_>>()?);
+    found.warnings = warnings;
+    Ok(found)
 }
 
 fn aggregate<E: Env>(cx: &mut HostCx<E>) -> Outcome {
@@ -172,6 +176,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         ("ft.search", run_search::<E>),
         ("ft.aggregate", aggregate::<E>),
         ("ft.hybrid", hybrid::<E>),
+        ("ft.profile", profile::run::<E>),
         ("ft.tagvals", tag_values::<E>),
         ("ft.spellcheck", check_spelling::<E>),
         ("ft.info", describe::<E>),

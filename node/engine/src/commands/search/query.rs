@@ -1,7 +1,7 @@
 //! What asks an index: FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.CURSOR, FT.EXPLAIN, FT.EXPLAINCLI and FT.TAGVALS.
 
 use super::documents::KeyDocuments;
-use super::part::Part;
+use super::part::{Part, check_alone};
 use super::{BASE, INDEX, QUERY, SCATTERED, UNKNOWN_INDEX, error, find, no_such_index};
 use crate::execute::command_context::Cx;
 use crate::spec::{Arg, Command, Handler};
@@ -67,22 +67,45 @@ pub const PROFILE: Command = Command {
         OPTIONS,
     ],
     run: Handler::Keys(profile),
-    ..BASE
+    ..SCATTERED
 };
-/// In a cluster it shows the part of this node.
+
+/// The arguments of FT.PROFILE.
+#[doc(hidden)]
+pub struct Profiled<'a> {
+    pub is_search: bool,
+    pub is_limited: bool,
+    /// From the query on.
+    pub args: Args<'a>,
+}
+
+impl<'a> Profiled<'a> {
+    pub fn parse(args: Args<'a>) -> Result<Profiled<'a>, Error> {
+        let is_word = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
+        let (is_search, is_limited) = (is_word(2, "SEARCH"), is_word(3, "LIMITED"));
+        let at = 3 + is_limited as usize;
+        if !is_word(at, "QUERY") {
+            return Err(Error::text("The QUERY keyword is expected"));
+        }
+        if !is_search && !is_word(2, "AGGREGATE") {
+            return Err(Error::text("No `SEARCH` or `AGGREGATE` provided"));
+        }
+        Ok(Profiled { is_search, is_limited, args: &args[at + 1..] })
+    }
+}
+
+/// In a cluster it answers for this node's documents, and the node that has asked replaces the results.
 fn profile(cx: &mut Cx) -> Result<(), Error> {
     let name = cx.args[1];
     let index = find(cx, name, || no_such_index(name))?;
-    let is_limited = cx.is_word(3, "LIMITED");
-    let at = 3 + is_limited as usize;
-    if !cx.is_word(at, "QUERY") {
-        return Err(Error::text("The QUERY keyword is expected"));
+    if cx.keys.is_in_one_slot() {
+        check_alone(cx)?;
     }
-    let (args, mut answer) = (&cx.args[at + 1..], Reply::new(cx.out.is_resp3()));
-    let profile = match () {
-        () if cx.is_word(2, "SEARCH") => profile_search(cx, &index, args, &mut answer)?,
-        () if cx.is_word(2, "AGGREGATE") => profile_aggregate(cx, &index, args, &mut answer)?,
-        () => return Err(Error::text("No `SEARCH` or `AGGREGATE` provided")),
+    let Profiled { is_search, is_limited, args } = Profiled::parse(cx.args)?;
+    let mut answer = Reply::new(cx.out.is_resp3());
+    let profile = match is_search {
+        true => profile_search(cx, &index, args, &mut answer)?,
+        false => profile_aggregate(cx, &index, args, &mut answer)?,
     };
     match cx.keys.engine.search.reply_style() {
         ReplyStyle::RedisStack => profile.reply(is_limited, &answer, cx.out),

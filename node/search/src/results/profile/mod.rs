@@ -16,7 +16,7 @@ use crate::results::rows::{Ready, Rows};
 use crate::results::search::{Found, Search};
 use crate::watch::{Stage, Tally, Watch};
 use proto::Mono;
-use proto::resp::{Fields, Reply};
+use proto::resp::{Fields, Reply, Value};
 use std::time::Duration;
 
 pub struct Profile {
@@ -83,15 +83,7 @@ impl Profile {
     /// As [`Profile::reply`], in the shape that has room for several shards.
     #[doc(hidden)]
     pub fn reply_as_redis_8(&self, is_limited: bool, answer: &Reply, out: &mut Reply) {
-        if out.is_resp3() {
-            out.map(2);
-            out.simple("Results");
-            out.raw(answer.as_bytes());
-            out.simple("Profile");
-        } else {
-            out.array(2);
-            out.raw(answer.as_bytes());
-        }
+        begin_reply_as_redis_8(answer, out);
         out.fields(|f| {
             let shards = f.simple_field("Shards");
             shards.array(1);
@@ -176,6 +168,68 @@ fn processor(stage: Stage, steps: &[Ready]) -> Option<String> {
         },
     };
     Some(name.into())
+}
+
+/// Writes the reply of another node to FT.PROFILE, in either shape, with other results. `None`: it is no such reply.
+#[doc(hidden)]
+pub fn reply_with_results(reply: &Value, results: &Reply, out: &mut Reply) -> Option<()> {
+    match reply {
+        Value::Array(both) if both.len() == 2 => {
+            out.array(2);
+            out.raw(results.as_bytes());
+            copy(&both[1], out);
+        }
+        Value::Map(pairs) => match pairs.last()? {
+            (name, profile) if name.as_text() == Some("Profile") => {
+                begin_reply_as_redis_8(results, out);
+                copy(profile, out);
+            }
+            (_, Value::Map(lines)) => {
+                begin_reply(results, lines.len(), out);
+                copy_pairs(lines, out);
+            }
+            _ => return None,
+        },
+        _ => return None,
+    }
+    Some(())
+}
+
+/// Of the types that a profile has.
+fn copy(value: &Value, out: &mut Reply) {
+    match value {
+        Value::Array(items) => {
+            out.array(items.len());
+            items.iter().for_each(|item| copy(item, out));
+        }
+        Value::Map(pairs) => {
+            out.map(pairs.len());
+            copy_pairs(pairs, out);
+        }
+        Value::Simple(text) => out.simple(text),
+        Value::Bulk(bytes) => out.bulk(bytes),
+        Value::Int(number) => out.int(*number),
+        Value::Double(number) => crate::results::search::reply_double(*number, out),
+        _ => out.null(),
+    }
+}
+fn copy_pairs(pairs: &[(Value, Value)], out: &mut Reply) {
+    for (name, value) in pairs {
+        copy(name, out);
+        copy(value, out);
+    }
+}
+
+fn begin_reply_as_redis_8(answer: &Reply, out: &mut Reply) {
+    if out.is_resp3() {
+        out.map(2);
+        out.simple("Results");
+        out.raw(answer.as_bytes());
+        out.simple("Profile");
+    } else {
+        out.array(2);
+        out.raw(answer.as_bytes());
+    }
 }
 
 /// Writes `answer`, and what stands before the lines of its profile.
