@@ -42,6 +42,11 @@ def test_classes() -> list[str]:
 
 def run_tests(launcher: str, names: Collection[str] | None) -> Results:
     """A test runs once for each protocol, and fails if one of its runs does."""
+    # A test expects that the slow log has had an entry. A balancer gives each of these connections another node.
+    for _ in range(3):
+        with Client(PORT) as client:
+            for microseconds in (0, 10000):
+                client.call("CONFIG", "SET", "slowlog-log-slower-than", microseconds)
     with Client(PORT) as client:
         client.call("ACL", "SETUSER", "acljedis", "on", "allcommands", "allkeys", ">fizzbuzz")
         client.call("ACL", "SETUSER", "third")
