@@ -193,10 +193,28 @@ fn only_a_failover_that_may_lose_writes_gives_a_gap() {
     nodes[1].insist("INCR a");
     assert_eq!(entries(&mut nodes[1].client(), "s", 2, "event"), ["incrby", "incrby"]);
     nodes[0].server.catch_up(&nodes[1].server);
-    nodes[1].server.kill();
-    eventually("the first node leads", || nodes[0].owns(Slot::of_key(b"s")));
-    nodes[0].insist("EXISTS s");
-    assert_eq!(entries(&mut nodes[0].client(), "s", 3, "event slot")[2], "gap -1");
+    nodes[1].server.shut_down("");
+    nodes[0].insist("INCR a");
+    assert_eq!(entries(&mut nodes[0].client(), "s", 3, "event"), ["incrby"; 3]);
+    nodes[1].start_again();
+    nodes[1].server.catch_up(&nodes[0].server);
+    nodes[0].server.kill();
+    eventually("the replica leads again", || nodes[1].owns(Slot::of_key(b"s")));
+    nodes[1].insist("EXISTS s");
+    assert!(entries(&mut nodes[1].client(), "s", 4, "event slot").contains(&"gap -1".into()));
+}
+
+#[test]
+fn a_replica_that_starts_as_a_primary_gives_a_gap() {
+    let args = ["--change-feeds", "stream s", "--repl-diskless-sync-delay", "0"];
+    let (primary, mut replica) = (Server::shoal(&args), Server::shoal(&args));
+    replica.replicate(&primary);
+    primary.run("INCR a");
+    entries(&mut primary.client(), "s", 1, "n");
+    replica.catch_up(&primary);
+    replica.shut_down("SAVE");
+    replica.restart(&args);
+    assert_eq!(entries(&mut replica.client(), "s", 2, "event"), ["incrby", "gap"]);
 }
 
 #[test]

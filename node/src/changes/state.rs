@@ -15,12 +15,9 @@ pub(crate) struct ChangesState {
     pub news: Arc<Notify>,
     deliveries: Mutex<BTreeMap<FeedId, Delivery>>,
     pub is_stopped: AtomicBool,
-    /// [`UNSAVED_FILE`] is no longer that of an earlier process, whose gap may be owed.
+    /// The file of `unsaved.rs` is no longer that of an earlier process, whose gap may be owed.
     pub(super) is_unsaved_file_own: AtomicBool,
 }
-
-/// It is there from when a feed runs without `appendfsync always` until a shutdown has saved all.
-pub(super) const UNSAVED_FILE: &str = "changes-unsaved";
 
 /// How the sender fares with one feed.
 #[derive(Default)]
@@ -54,13 +51,6 @@ impl ChangesState {
             deliveries: Mutex::default(),
             is_stopped: false.into(),
             is_unsaved_file_own: false.into(),
-        }
-    }
-
-    /// A shutdown has put all writes on the disk. If [`UNSAVED_FILE`] stays, consumers get one gap too many.
-    pub fn note_saved(&self, disk: &dyn storage::Disk) {
-        if self.is_unsaved_file_own.load(Ordering::Relaxed) {
-            _ = disk.remove(UNSAVED_FILE);
         }
     }
 

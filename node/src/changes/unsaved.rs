@@ -1,6 +1,5 @@
 //! A crash may take back entries, and changes that consumers have seen. A file shows that at the next start (C8).
 
-use super::state::UNSAVED_FILE;
 use crate::backup::owner;
 use crate::config::Fsync;
 use crate::env::Env;
@@ -8,20 +7,24 @@ use crate::replica::survive::is_serving;
 use crate::shared::Shared;
 use std::sync::atomic::Ordering;
 
-/// What can lose writes that clients have seen, from the least likely on.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+const UNSAVED_FILE: &str = "changes-unsaved";
+
+/// After what the next process may lack writes that clients have seen.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Risk {
     None,
     /// The file has the id of the machine's boot.
     PowerFailure,
     /// The file is empty.
     Crash,
+    /// The file is empty, and outlasts a shutdown: a replica outside of a cluster may be started as a primary.
+    AnyEnd,
 }
 
 pub(super) struct Unsaved {
     /// The last process may have lost writes, and no primary has replaced this node's data since.
     is_gap_owed: bool,
-    /// The highest that this process has put into the file. `None`: the file is still that of the last process.
+    /// What this process has put into the file. `None`: the file is still that of the last process.
     noted: Option<Risk>,
 }
 
@@ -36,8 +39,11 @@ impl Unsaved {
     }
 
     pub async fn look<E: Env>(&mut self, shared: &Shared<E>) {
+        let status = shared.status(shared.env.now().mono);
+        if status.is_loading {
+            return;
+        }
         if self.is_gap_owed {
-            let status = shared.status(shared.env.now().mono);
             if is_serving(shared) && shared.changes.feeds.is_on() {
                 shared.changes.feeds.interrupt();
             } else if !(status.is_replica && status.is_link_up) {
@@ -46,26 +52,41 @@ impl Unsaved {
             }
             self.is_gap_owed = false;
         }
-        let risk = match (shared.settings().appendonly, shared.settings().appendfsync) {
-            (false, _) => Risk::Crash,
-            (true, Fsync::Always) => Risk::None,
-            (true, _) => Risk::PowerFailure,
-        };
-        if Some(risk) <= self.noted {
+        let risk = risk(shared);
+        if self.noted.replace(risk) == Some(risk) {
             return;
         }
-        self.noted = Some(risk);
         shared.changes.is_unsaved_file_own.store(true, Ordering::Relaxed);
         let env = &shared.env;
         let result = match risk {
             Risk::None => owner::remove(env, UNSAVED_FILE).await,
             Risk::PowerFailure => owner::write(env, UNSAVED_FILE, env.boot_id().unwrap_or_default()).await,
-            Risk::Crash => owner::write(env, UNSAVED_FILE, String::new()).await,
+            Risk::Crash | Risk::AnyEnd => owner::write(env, UNSAVED_FILE, String::new()).await,
         };
         if let Err(error) = result {
             tracing::warn!(
                 "{error}. After a crash a change feed reports its losses only with each slot's next entry"
             );
         }
+    }
+}
+
+fn risk<E: Env>(shared: &Shared<E>) -> Risk {
+    let settings = shared.settings();
+    if !settings.is_cluster && shared.state.is_replica.load(Ordering::Relaxed) {
+        Risk::AnyEnd
+    } else if !settings.appendonly || !shared.persist.status().is_log_complete {
+        Risk::Crash
+    } else if settings.appendfsync != Fsync::Always {
+        Risk::PowerFailure
+    } else {
+        Risk::None
+    }
+}
+
+/// A shutdown has put all writes on the disk. If the file stays, consumers get one gap too many.
+pub(crate) fn note_saved<E: Env>(shared: &Shared<E>) {
+    if shared.changes.is_unsaved_file_own.load(Ordering::Relaxed) && risk(shared) != Risk::AnyEnd {
+        _ = shared.env.disk().remove(UNSAVED_FILE);
     }
 }

@@ -110,13 +110,15 @@ impl<E: Env> Roles<E> {
             } else {
                 // Replies are held before anything can be served.
                 let failed = self.followed.filter(|(node, term)| !core.has_handed_over(*node, *term));
+                let may_lack_writes = (!shard.strict || shard.lossy)
+                    && failed.is_some_and(|(node, _)| !self.has_left_nothing(core, node));
                 self.in_sync.lead(core, failed.map(|(node, _)| node), self.shared.env.now());
                 if self.followed.take().is_some() || self.stream_epoch != shard.epoch {
                     replica::lead(&self.shared);
                     let end = self.shared.feed.end();
                     self.shared.replication.state().term_start = end;
                 }
-                if failed.is_some() && !self.was_in_sync(core.id()) {
+                if may_lack_writes {
                     // C8: the primary may have had writes that this node lacks.
                     self.shared.changes.feeds.interrupt();
                 }
@@ -146,11 +148,16 @@ impl<E: Env> Roles<E> {
         self.follow(core, topology);
     }
 
-    /// Whether the version before the one that is being adopted says that this node has all acknowledged writes.
-    fn was_in_sync(&self, me: NodeId) -> bool {
-        let topology = self.shared.topology.load();
-        let shard = topology.as_ref().and_then(|topology| topology.shard_of(me));
-        shard.is_some_and(|shard| shard.strict && shard.in_sync.iter().any(|member| member.node == me))
+    /// Whether a former primary lives, and has just been heard of with no more than this node has, as one that shuts down. Its change
+    /// feeds have waited for this node (C3).
+    fn has_left_nothing(&self, core: &Core, former: NodeId) -> bool {
+        let Some(peer) = core.membership().peer(former) else { return false };
+        // The stream stands still while the voters decide.
+        let heard = if peer.offset == self.shared.feed.end().0 { peer.heard } else { Mono(0) };
+        let silence = self.followed_at().map(|at| self.shared.env.now().mono.since(at.max(heard)));
+        core.membership().is_online(former)
+            && peer.offset <= self.shared.feed.end().0
+            && silence.is_some_and(|silence| silence < Duration::from_secs(1))
     }
 
     /// Follows the primary of our shard, as who we are now.

@@ -186,7 +186,7 @@ impl<E: Env> Persist<E> {
                 return End::Failed;
             }
             if self.log.borrow().is_some() && shared.persist.status().is_log_complete {
-                shared.changes.note_saved(&*shared.env.disk());
+                crate::changes::unsaved::note_saved(&shared);
             }
             // Who comes through the gate after this finds that it is too late.
             shared.state.has_ended.store(true, Ordering::SeqCst);
@@ -555,7 +555,7 @@ fn last_save<E: Env>(
     shared.backup.is_saving_last.store(false, Ordering::Relaxed);
     match saved {
         Ok(_) => {
-            shared.changes.note_saved(&*shared.env.disk());
+            crate::changes::unsaved::note_saved(shared);
             tracing::info!("DB saved on disk");
             true
         }
