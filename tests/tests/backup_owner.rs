@@ -128,6 +128,18 @@ fn a_detached_replica_stays_foreign_while_its_primary_restarts() {
 }
 
 #[test]
+fn a_detached_replica_sees_a_primary_that_seldom_uploads() {
+    let place = Place::new();
+    let (primary, replica) =
+        (sending(&place, &[]), Server::shoal(&place.args(&["--backup-interval-ms", "1000"])));
+    replica.replicate(&primary);
+    waits_for_state(&replica, "ok");
+    primary.client().ok("CONFIG SET backup-interval-ms 3600000");
+    replica.client().ok("REPLICAOF NO ONE");
+    waits_for_state(&replica, "foreign");
+}
+
+#[test]
 fn a_replica_that_was_promoted_without_the_store_goes_on_after_a_restart() {
     let place = Place::new();
     let args = place.args(&["--restore-from", &place.url, "--save", "3600 1"]);

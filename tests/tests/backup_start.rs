@@ -22,6 +22,52 @@ fn a_start_loads_the_backup_if_the_snapshot_is_older() {
     assert_eq!(kept_files(&server), ["dump.rdb.before-restore"]);
 }
 
+#[test]
+fn a_place_that_is_an_older_copy_of_itself_replaces_no_snapshot() {
+    let place = Place::new();
+    let mut server = sending(&place, &["--restore-from", &place.url, "--save", "3600 1"]);
+    server.client().ok("SET k old");
+    server.shut_down("");
+    let [real, older] = ["place", "older"].map(|name| place.path(name));
+    assert!(std::process::Command::new("cp").args(["-r", &real, &older]).status().unwrap().success());
+    server.start_again();
+    waits_for_state(&server, "ok");
+    run_all(server.client(), &["SET k new", "SAVE"]);
+    server.kill();
+    std::fs::remove_dir_all(&real).unwrap();
+    std::fs::rename(&older, &real).unwrap();
+    server.start_again();
+    assert_eq!(server.run("GET k"), "new");
+}
+
+#[test]
+fn a_former_primary_loads_its_own_writes_and_not_those_of_its_successor() {
+    let place = Place::new();
+    let mut primary = sending(&place, &["--restore-from", &place.url, "--save", "3600 1"]);
+    let replica = Server::shoal(&place.args(&[]));
+    replica.replicate(&primary);
+    waits_for_state(&replica, "ok");
+    run_all(primary.client(), &["SET k saved", "SAVE", "SET k uploaded"]);
+    place.reaches(primary.client(), &[]);
+    primary.kill();
+    run_all(replica.client(), &["REPLICAOF NO ONE", "SET k successor"]);
+    place.reaches(replica.client(), &[]);
+    primary.start_again();
+    assert_eq!(primary.run("GET k"), "uploaded");
+}
+
+#[test]
+fn primaries_whose_stamps_are_far_apart_are_not_ok() {
+    let place = Place::new();
+    let nodes = Cluster::new().shards(2).args(&place.args(&[])).start();
+    let now_ms: u64 = place.reaches(nodes[0].client(), &[]).parse().unwrap();
+    nodes[0].client().ok(&format!("CLUSTER SYNCSLOTS STAMP {}", now_ms + 59_000));
+    // It looks again after a minute, or when its access to the place changes.
+    nodes[1].client().ok(&format!("CONFIG SET backup-to {}/", place.url));
+    eventually("it says so", || nodes[1].server.info("backup_last_error").contains("Set the clocks right"));
+    assert_eq!(nodes[1].server.info("backup_state"), "failing");
+}
+
 fn kept_files(server: &Server) -> Vec<String> {
     server.files().into_iter().filter(|name| name.contains("before-restore")).collect()
 }

@@ -37,6 +37,9 @@ const LOGS_BEHIND_HEARTBEAT: usize = 2;
 const REPLACED_MAX: usize = 1000;
 /// The node's file of terms is written when the log has gone on by this. A copy of that file is known as one from then on.
 const STAMP_AHEAD_MS: u64 = 1000;
+/// A replica that has left may be detached, and watch the log for only a second. So the log has this interval, for so long (B9).
+const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
+const HURRY: Duration = Duration::from_secs(2);
 
 /// No write behind the offset counts at the stamp or below (B5).
 #[derive(Clone, Copy)]
@@ -228,7 +231,11 @@ async fn next_end<E: Env>(sender: &Sender<'_, E>, sent: Cut, begun: Mono, lacks_
     let (shared, scale) = (sender.shared, sender.shared.env.scale());
     let bytes_max = scale.of(PIECE_BYTES_MAX) as u64;
     loop {
-        let left = sender.settings.borrow().interval.saturating_sub(shared.env.now().mono.since(begun));
+        let (now, mut interval) = (shared.env.now().mono, sender.settings.borrow().interval);
+        if now < sender.hurries_until.get() {
+            interval = interval.min(HURRIED_INTERVAL);
+        }
+        let left = interval.saturating_sub(now.since(begun));
         if let Some(cut) = sender.cuts.next(sent.offset, released(shared), bytes_max) {
             if cut.offset > sent.offset + bytes_max {
                 return Cut { offset: sent.offset + bytes_max, stamp: sent.stamp };
@@ -289,6 +296,10 @@ pub fn tell_new_replicas<E: Env>(sender: &Sender<'_, E>, known: &mut Vec<u64>) {
     let replicas = sender.shared.replication.replicas();
     let online =
         Vec::from_iter(replicas.iter().filter(|replica| replica.is_online).map(|replica| replica.client));
+    if known.iter().any(|client| !online.contains(client)) {
+        known.retain(|client| online.contains(client));
+        sender.hurries_until.set(sender.shared.env.now().mono + HURRY);
+    }
     if online.iter().any(|client| !known.contains(client)) && mark_saved(sender.shared, saved) {
         sender.awaited_offset.set(sender.shared.feed.committed_end().0);
         *known = online;

@@ -14,7 +14,7 @@ use backup::clock::AHEAD_MS_MAX;
 use backup::mark::{Base, Saved};
 use backup::name::{Fork, Home, Kind, Name, Owner, OwnerId, SINGLE, Term};
 use backup::{Error, Stamp};
-use proto::{Epoch, ShardId, Slot};
+use proto::{Epoch, Mono, ShardId, Slot};
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -78,6 +78,8 @@ pub struct Sender<'a, E: Env> {
     has_overflowed: Cell<bool>,
     /// The log is sent up to this offset without waiting for the interval.
     pub awaited_offset: Cell<u64>,
+    /// Until then the log is sent more often.
+    pub hurries_until: Cell<Mono>,
     /// There is a new base, or the log has stood still for so long that another may have taken the place.
     pub is_look_due: Notify,
     /// Objects that it has written, and that the next look at the place is to find there.
@@ -125,6 +127,7 @@ pub async fn lead<E: Env>(shared: &Arc<Shared<E>>, role: Role, settings: &Settin
         logged: Cell::default(),
         has_overflowed: Cell::default(),
         awaited_offset: Cell::new(0),
+        hurries_until: Cell::new(Mono(0)),
         is_look_due: Notify::new(),
         unchecked: RefCell::default(),
         has_stream,
@@ -244,6 +247,7 @@ impl<E: Env> Sender<'_, E> {
             never = bases::send(self, target) => match never {},
             () = self.watch_place(target, begin, &first) => {}
             never = self.watch_neighbour(target) => match never {},
+            never = self.watch_neighbours_clock() => match never {},
             never = logs::delete_heartbeats(self, target) => match never {},
         }
     }

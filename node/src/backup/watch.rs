@@ -1,18 +1,23 @@
 //! A term watches its place: that it is still the owner's, that it keeps what it is given, and that the other shards write there too.
 
-use super::owner;
 use super::place::Sealed;
 use super::term::{OWNER_LOOK, Sender, Target};
+use super::{marks, owner};
 use crate::env::Env;
-use backup::Error;
+use crate::peer;
 use backup::mark::Base;
 use backup::name::{Home, Kind, Name};
+use backup::{Error, Stamp};
+use proto::ShardId;
+use proto::resp::encode_command;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const READING_RETRY: Duration = Duration::from_secs(5);
+/// Choice: far above the skew of clocks that are kept.
+const CLOCKS_APART_MS_MAX: u64 = 10_000;
 
 impl<E: Env> Sender<'_, E> {
     /// Ends when the log cannot go on there. `first` has the bytes of the object `begin`.
@@ -144,7 +149,7 @@ impl<E: Env> Sender<'_, E> {
             match missing.filter(|home| missed == Some(*home)) {
                 Some(home) => {
                     let text = format!(
-                        "The place lacks {home}, of another shard. All nodes must write to the same directory or bucket"
+                        "The place lacks {home}, of another shard. All nodes must write to the same directory or bucket. After a new owner or a step of a clock this lasts up to a minute"
                     );
                     self.show_trouble("neighbour", &Error::Damaged(text));
                 }
@@ -164,13 +169,55 @@ impl<E: Env> Sender<'_, E> {
         if self.shared.backup.is_cluster_restoring.load(Ordering::Relaxed) {
             return None;
         }
-        let topology = self.shared.topology.load_full()?;
-        let shards = BTreeSet::from_iter(topology.owners.iter().map(|owned| owned.shard));
-        let next = shards.iter().find(|shard| **shard > self.role.shard).or(shards.first())?;
-        let home = Some(Home { shard: *next, ..target.home }).filter(|home| *home != target.home)?;
+        let home = Home { shard: self.neighbour()?, ..target.home };
         let terms =
             self.insist("neighbour-list", async || target.place.names(&format!("{home}term/")).await).await;
         terms.is_empty().then_some(home)
+    }
+
+    fn neighbour(&self) -> Option<ShardId> {
+        let topology = self.shared.topology.load_full()?;
+        let shards = BTreeSet::from_iter(topology.owners.iter().map(|owned| owned.shard));
+        let next = shards.iter().find(|shard| **shard > self.role.shard).or(shards.first())?;
+        Some(*next).filter(|next| *next != self.role.shard)
+    }
+
+    /// B10: `latest` is as far behind as the slowest clock of all primaries, which the lag of one shard does not show.
+    pub async fn watch_neighbours_clock(&self) -> Infallible {
+        loop {
+            let own = self.shared.feed.stamp();
+            let apart = self.neighbours_stamp().await.and_then(|(address, stamp)| {
+                let apart_ms = own.saturating_sub(stamp).max(stamp.saturating_sub(self.shared.feed.stamp()));
+                (apart_ms > CLOCKS_APART_MS_MAX).then_some((address, apart_ms / 1000))
+            });
+            let Some((address, seconds)) = apart else {
+                self.shared.backup.report().troubles.remove("clock");
+                tokio::time::sleep(OWNER_LOOK).await;
+                continue;
+            };
+            let text = format!(
+                "The clocks of this node and of {address} differ by {seconds} s, so a restore of latest lacks the newest writes. Set the clocks right"
+            );
+            self.show_trouble("clock", &Error::Local(text));
+            tokio::time::sleep(READING_RETRY).await;
+        }
+    }
+
+    /// The address of the next shard's primary, and its stamp. `None`: it does not tell.
+    async fn neighbours_stamp(&self) -> Option<(String, Stamp)> {
+        let (shared, shard) = (self.shared, self.neighbour()?);
+        let mut words = marks::stamp_command(shared, shard)?;
+        // It only asks, and raises no stamp.
+        words[3] = b"0".into();
+        let (view, topology) = (shared.view.load_full()?, shared.topology.load_full()?);
+        let member = view.node(&topology.shard(shard)?.primary.node)?;
+        let target = peer::Target::of_member(&shared.settings(), &view, member).with_proof(shared, member.id);
+        let (mut connection, mut command) =
+            (peer::open(shared, &target, READING_RETRY).await.ok()?, Vec::new());
+        encode_command(&words, &mut command);
+        connection.send(&command).await.ok()?;
+        let stamp = marks::stamp_in(&connection.any_reply().await.ok()?).filter(|stamp| *stamp > 0)?;
+        Some((member.client_address().to_string(), stamp))
     }
 
     pub async fn is_owner(&self, target: &Target<E>) -> bool {

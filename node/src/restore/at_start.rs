@@ -88,16 +88,17 @@ async fn restore<E: Env>(shared: &Arc<Shared<E>>) -> Result<Start> {
 async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Start> {
     let (mut wish, env) = (Wish::of(shared).expect("it is set"), &shared.env);
     if has_files {
-        let is_outdated = match newer::doubtful_snapshot(shared, &wish).await? {
-            Some(_) if env.lacks_rule("B12") => false,
-            Some(snapshot) => newer::is_backup_newer(shared, &wish, snapshot, None).await?,
-            None => false,
+        let newer = match newer::doubtful_snapshot(shared, &wish).await? {
+            Some(snapshot) if !env.lacks_rule("B12") => {
+                newer::newer_moment(shared, &wish, snapshot, None).await?
+            }
+            _ => None,
         };
-        if !is_outdated {
+        let Some(moment) = newer else {
             tracing::info!("restore-from is skipped: this server has data files");
             return Ok(Start::Ordinary);
-        }
-        (wish.moment, wish.request.expiry) = (Moment::End, Expiry::Keep);
+        };
+        (wish.moment, wish.request.expiry) = (moment, Expiry::Keep);
     }
     let place = wish.open(shared).await?;
     let mut backup = place.survey().await?;
@@ -109,7 +110,7 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
             drop_later_owners(&mut backup, &owners, id);
         }
     }
-    let is_repeated = wish.is_own_place() && shared.settings().saves_nothing();
+    let is_repeated = !has_files && wish.is_own_place() && shared.settings().saves_nothing();
     if is_repeated && has_gone_on(shared, &place, &backup, wish.moment).await? {
         tracing::warn!(
             "restore-at is skipped: this server has gone back to that moment before, and its backup has newer writes. To go back again, remove the file {RESTORED_FILE}"

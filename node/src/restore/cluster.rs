@@ -133,9 +133,9 @@ async fn is_outdated<E: Env>(shared: &Arc<Shared<E>>, snapshot: Snapshot) -> Res
     }
     let member = Some((proto::NodeId(topology.cluster.0), shard));
     let compare = async move |shared: Arc<Shared<E>>| {
-        newer::is_backup_newer(&shared, &Wish::of(&shared).expect("it is set"), snapshot, member).await
+        newer::newer_moment(&shared, &Wish::of(&shared).expect("it is set"), snapshot, member).await
     };
-    aside(shared, compare).await.map(Some)
+    aside(shared, compare).await.map(|moment| Some(moment.is_some()))
 }
 
 /// Closes this node's slots, or opens them.

@@ -3,12 +3,13 @@
 
 use super::Wish;
 use crate::backup::owner::{self, ID_FILE, Identity, unusable};
-use crate::backup::state::POSITION_AUX;
+use crate::backup::state::{BEFORE_ALL, POSITION_AUX};
 use crate::env::Env;
 use crate::shared::Shared;
 use backup::catalogue::Catalogue;
-use backup::name::{Owner, OwnerId, SINGLE, Term};
-use backup::own_terms::Writer;
+use backup::moment::Moment;
+use backup::name::{Name, Owner, OwnerId, SINGLE, Term};
+use backup::own_terms::{OwnTerms, Writer};
 use backup::plan::Backup;
 use backup::{Error, Result, Stamp};
 use proto::ShardId;
@@ -28,6 +29,17 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Whether a log has writes that the file lacks. The clock decides only if the node's own terms do not.
+    fn is_before(&self, log: Name, own: &OwnTerms) -> bool {
+        let by_terms = self.position.and_then(|(term, offset)| match term {
+            BEFORE_ALL => Some(true),
+            _ if term == log.term => Some(offset.is_some_and(|offset| offset < log.offsets().1)),
+            _ => own.is_before(term, log.term),
+        });
+        // A server that was shut down has saved after its last upload.
+        by_terms.unwrap_or_else(|| self.saved_ms.is_some_and(|saved_ms| saved_ms + 1000 < log.stamp))
+    }
+
     /// Its name once the backup has replaced it. Without a position only a clock says that it is older, so no other file takes that name.
     fn kept_name(&self, dbfilename: &str) -> String {
         match (self.position, self.saved_ms) {
@@ -65,24 +77,25 @@ pub(super) async fn doubtful_snapshot<E: Env>(
     Ok((!is_final).then_some(snapshot))
 }
 
-/// `member`: the ids of the node's cluster and shard. `Err(Error::Store)`: the node has to wait for the store.
-pub(super) async fn is_backup_newer<E: Env>(
+/// The moment of the backup that is to replace the file, if it is newer. `member`: the ids of the node's cluster and shard.
+/// `Err(Error::Store)`: the node has to wait for the store.
+pub(super) async fn newer_moment<E: Env>(
     shared: &Arc<Shared<E>>,
     wish: &Wish,
     snapshot: Snapshot,
     member: Option<(OwnerId, ShardId)>,
-) -> Result<bool> {
+) -> Result<Option<Moment>> {
     let dbfilename = shared.settings().dbfilename.clone();
     match compare(shared, wish, snapshot, member).await {
         Err(Error::Store(text)) => Err(Error::Store(format!(
             "The backup may be newer than {dbfilename}. To load that file all the same, start without restore-from. {text}"
         ))),
-        Ok(true) => {
+        Ok(Some(moment)) => {
             tracing::warn!(
                 "restore-from: the backup is newer than {dbfilename}, and is loaded in its place. The file stays as {}",
                 snapshot.kept_name(&dbfilename)
             );
-            Ok(true)
+            Ok(Some(moment))
         }
         result => result,
     }
@@ -93,7 +106,7 @@ async fn compare<E: Env>(
     wish: &Wish,
     snapshot: Snapshot,
     member: Option<(OwnerId, ShardId)>,
-) -> Result<bool> {
+) -> Result<Option<Moment>> {
     let place = wish.open(shared).await?;
     let backup = place.survey().await?;
     wish.check_first_start(shared, &backup).await?;
@@ -105,25 +118,31 @@ async fn compare<E: Env>(
     shared.backup.note_term(homes.last().and_then(|objects| objects.last_term()));
     let restorable = |(at, objects): (usize, &&Catalogue)| Some((at, objects.newest_restorable()?));
     let Some((at, (log, since))) = homes.iter().enumerate().rev().find_map(restorable) else {
-        return Ok(false);
+        return Ok(None);
     };
-    let (objects, mut later) = (homes[at], homes[at + 1..].iter().flat_map(|objects| objects.names()));
-    if snapshot.position.is_some_and(|(term, _)| later.any(|name| name.term == term)) {
-        return Ok(false);
-    }
-    // A single server does not load what a copy of it has written.
-    let own = owner::own_terms(shared).await?;
+    let has = |homes: &[&Catalogue], term| {
+        homes.iter().flat_map(|objects| objects.names()).any(|name| name.term == term)
+    };
+    let (objects, own) = (homes[at], owner::own_terms(shared).await?);
+    // A single server does not load what a copy of it or its successor has written.
     if member.is_none() && own.writer_of(log.term, log.stamp) == Writer::Other {
-        return Ok(false);
+        let last = own.last_logged().and_then(|term| homes.iter().find_map(|objects| objects.last_log(term)));
+        let is_newer = |last: &Name| {
+            own.writer_of(last.term, last.stamp) != Writer::Other && snapshot.is_before(*last, &own)
+        };
+        let moment = last.filter(is_newer).map(|last| Moment::At(last.stamp));
+        return Ok(moment.filter(|moment| backup.plan(*moment, false).is_ok()));
     }
-    Ok(match (snapshot.position, snapshot.saved_ms) {
-        (Some((term, Some(offset))), _) => objects.is_beyond(term, offset),
-        (Some((term, None)), _) => objects.is_beyond_term(term),
-        // An earlier release has written both. If it was shut down, it has saved after its last upload.
-        (None, Some(saved_ms)) if own.last().is_none() => saved_ms + 1000 < log.stamp,
-        (None, Some(saved_ms)) => saved_ms <= since,
-        (None, None) => false,
-    })
+    let is_newer = match snapshot.position {
+        Some((term, _)) if has(&homes[at + 1..], term) => false,
+        // Retention has deleted that term, or the place is an older copy of itself.
+        Some((term, _)) if !has(&homes, term) => snapshot.is_before(log, &own),
+        Some((term, Some(offset))) => objects.is_beyond(term, offset),
+        Some((term, None)) => objects.is_beyond_term(term),
+        None if own.last().is_none() => snapshot.is_before(log, &own),
+        None => snapshot.saved_ms.is_some_and(|saved_ms| saved_ms <= since),
+    };
+    Ok(is_newer.then_some(Moment::End))
 }
 
 /// What a shard has written under each number of its owner `id`, the oldest first.

@@ -62,6 +62,11 @@ impl OwnTerms {
     pub fn find(&self, term: Term) -> Option<&OwnTerm> {
         self.terms.iter().find(|own| own.term == term)
     }
+    /// Whether the node has had the term `first` before `second`. `None`: it does not know both.
+    pub fn is_before(&self, first: Term, second: Term) -> Option<bool> {
+        let place = |term| self.terms.iter().position(|own| own.term == term);
+        Some(place(first)? < place(second)?)
+    }
     pub fn last(&self) -> Option<&OwnTerm> {
         self.terms.last()
     }
