@@ -39,7 +39,7 @@ const REPLACED_MAX: usize = 1000;
 const STAMP_AHEAD_MS: u64 = 1000;
 /// A replica that has left may be detached, and watch the log for only a second. So the log has this interval, for so long (B9).
 const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
-const HURRY: Duration = Duration::from_secs(2);
+const HURRY: Duration = Duration::from_secs(10);
 
 /// No write behind the offset counts at the stamp or below (B5).
 #[derive(Clone, Copy)]
