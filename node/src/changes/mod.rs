@@ -12,7 +12,7 @@ pub(crate) mod report;
 pub(crate) mod round;
 mod sender;
 pub(crate) mod state;
-pub(crate) mod unsaved;
+mod unsaved;
 
 use crate::env::Env;
 use crate::shared::Shared;

@@ -15,8 +15,21 @@ pub(crate) struct ChangesState {
     pub news: Arc<Notify>,
     deliveries: Mutex<BTreeMap<FeedId, Delivery>>,
     pub is_stopped: AtomicBool,
-    /// The file of `unsaved.rs` is no longer that of an earlier process, whose gap may be owed.
-    pub(super) is_unsaved_file_own: AtomicBool,
+    /// Held while [`UNSAVED_FILE`] is changed.
+    pub(super) unsaved_file: Arc<Mutex<UnsavedFile>>,
+}
+
+/// It is there while the next process may lack writes that clients have seen.
+pub(super) const UNSAVED_FILE: &str = "changes-unsaved";
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum UnsavedFile {
+    /// Its gap may be owed.
+    #[default]
+    OfEarlierProcess,
+    Own,
+    /// A shutdown has saved all, so the file is not written again.
+    Removed,
 }
 
 /// How the sender fares with one feed.
@@ -50,7 +63,15 @@ impl ChangesState {
             news,
             deliveries: Mutex::default(),
             is_stopped: false.into(),
-            is_unsaved_file_own: false.into(),
+            unsaved_file: Arc::default(),
+        }
+    }
+
+    /// A shutdown has put all writes on the disk. If [`UNSAVED_FILE`] stays, consumers get one gap too many.
+    pub fn note_saved(&self, disk: &dyn storage::Disk) {
+        let mut file = lock(&self.unsaved_file);
+        if std::mem::replace(&mut *file, UnsavedFile::Removed) == UnsavedFile::Own {
+            _ = disk.remove(UNSAVED_FILE);
         }
     }
 

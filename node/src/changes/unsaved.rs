@@ -1,13 +1,13 @@
 //! A crash may take back entries, and changes that consumers have seen. A file shows that at the next start (C8).
 
+use super::state::{UNSAVED_FILE, UnsavedFile};
 use crate::backup::owner;
 use crate::config::Fsync;
 use crate::env::Env;
 use crate::replica::survive::is_serving;
 use crate::shared::Shared;
 use std::sync::atomic::Ordering;
-
-const UNSAVED_FILE: &str = "changes-unsaved";
+use storage::disk::write_atomic;
 
 /// After what the next process may lack writes that clients have seen.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,14 +56,22 @@ impl Unsaved {
         if self.noted.replace(risk) == Some(risk) {
             return;
         }
-        shared.changes.is_unsaved_file_own.store(true, Ordering::Relaxed);
-        let env = &shared.env;
-        let result = match risk {
-            Risk::None => owner::remove(env, UNSAVED_FILE).await,
-            Risk::PowerFailure => owner::write(env, UNSAVED_FILE, env.boot_id().unwrap_or_default()).await,
-            Risk::Crash | Risk::AnyEnd => owner::write(env, UNSAVED_FILE, String::new()).await,
+        let text = shared.env.boot_id().filter(|_| risk == Risk::PowerFailure).unwrap_or_default();
+        let (file, disk) = (shared.changes.unsaved_file.clone(), shared.env.disk());
+        let write = move || {
+            let mut file = proto::lock(&file);
+            if *file == UnsavedFile::Removed {
+                return Ok(());
+            }
+            *file = UnsavedFile::Own;
+            match risk {
+                Risk::None if disk.exists(UNSAVED_FILE)? => disk.remove(UNSAVED_FILE),
+                Risk::None => Ok(()),
+                _ => write_atomic(&*disk, UNSAVED_FILE, text.as_bytes()),
+            }
         };
-        if let Err(error) = result {
+        if let Err(error) = shared.env.blocking(write).await {
+            let error = owner::unusable(UNSAVED_FILE, &error);
             tracing::warn!(
                 "{error}. After a crash a change feed reports its losses only with each slot's next entry"
             );
@@ -81,12 +89,5 @@ fn risk<E: Env>(shared: &Shared<E>) -> Risk {
         Risk::PowerFailure
     } else {
         Risk::None
-    }
-}
-
-/// A shutdown has put all writes on the disk. If the file stays, consumers get one gap too many.
-pub(crate) fn note_saved<E: Env>(shared: &Shared<E>) {
-    if shared.changes.is_unsaved_file_own.load(Ordering::Relaxed) && risk(shared) != Risk::AnyEnd {
-        _ = shared.env.disk().remove(UNSAVED_FILE);
     }
 }

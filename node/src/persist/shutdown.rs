@@ -130,8 +130,9 @@ impl<E: Env> Persist<E> {
         if self.early.iter().any(|request| matches!(request, PersistRequest::ConfigChanged)) {
             self.on_config().await;
         }
+        let waits_for_save = self.saving.is_some() && self.log.borrow().is_none();
         let is_first_base = shared.settings().appendonly
-            && self.rewriting.is_some()
+            && (self.rewriting.is_some() || waits_for_save)
             && !shared.persist.status().is_log_complete;
         if is_first_base {
             // The base cannot be written while a script holds the global lock, and that one has no other end.
@@ -185,8 +186,8 @@ impl<E: Env> Persist<E> {
             if is_saved && !last_save(&shared, &claim, &closed, &turn, asked.how.is_forced) {
                 return End::Failed;
             }
-            if self.log.borrow().is_some() && shared.persist.status().is_log_complete {
-                crate::changes::unsaved::note_saved(&shared);
+            if self.log.borrow().as_ref().is_some_and(|log| log.is_complete.get()) {
+                tell_feeds(&shared);
             }
             // Who comes through the gate after this finds that it is too late.
             shared.state.has_ended.store(true, Ordering::SeqCst);
@@ -538,6 +539,13 @@ async fn take_turn<E: Env>(shared: &Shared<E>) -> SnapshotTurn<'_> {
     }
 }
 
+/// All writes are on the disk. A replica outside of a cluster may lack some all the same, and be started as a primary.
+fn tell_feeds<E: Env>(shared: &Shared<E>) {
+    if shared.settings().is_cluster || !shared.state.is_replica.load(Ordering::Relaxed) {
+        shared.changes.note_saved(&*shared.env.disk());
+    }
+}
+
 fn last_save<E: Env>(
     shared: &std::sync::Arc<Shared<E>>,
     claim: &Claim,
@@ -555,7 +563,7 @@ fn last_save<E: Env>(
     shared.backup.is_saving_last.store(false, Ordering::Relaxed);
     match saved {
         Ok(_) => {
-            crate::changes::unsaved::note_saved(shared);
+            tell_feeds(shared);
             tracing::info!("DB saved on disk");
             true
         }

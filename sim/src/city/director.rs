@@ -167,8 +167,8 @@ impl Director<'_, '_> {
     fn fail_power(&mut self, down_ms: u64) {
         for i in 0..self.plan.nodes() {
             self.sim.crash(name(i));
-            self.envs[i].mem_disk().crash(self.stage.trace.get() ^ i as u64);
-            self.envs[i].flash_disk().crash(self.stage.trace.get() ^ i as u64);
+            let seed = self.stage.trace.get() ^ i as u64;
+            self.envs[i].cut_power(seed, seed);
         }
         self.wait(down_ms);
         (0..self.plan.nodes()).for_each(|i| self.sim.bounce(name(i)));

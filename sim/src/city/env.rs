@@ -36,6 +36,7 @@ struct Inner {
     /// Code of [`Env::exit`] plus one; 0: it was not called.
     exited: AtomicI64,
     lives: AtomicU64,
+    boots: AtomicU64,
     moves: AtomicU64,
     /// Longest time of one piece of work on the disk, in ms.
     disk_ms_max: AtomicU64,
@@ -89,6 +90,7 @@ impl SimEnv {
             anchor: Anchor::default(),
             exited: AtomicI64::new(0),
             lives: AtomicU64::new(0),
+            boots: AtomicU64::new(0),
             moves: AtomicU64::new(0),
             disk_ms_max: AtomicU64::new(1),
             busy_ms_max: AtomicU64::new(0),
@@ -97,6 +99,12 @@ impl SimEnv {
             store: OnceLock::new(),
         };
         SimEnv { inner: Arc::new(inner) }
+    }
+    /// The machine starts again, and its disks have lost some of what was not synced.
+    pub(crate) fn cut_power(&self, seed: u64, flash_seed: u64) {
+        self.inner.disk.crash(seed);
+        self.inner.flash.crash(flash_seed);
+        self.inner.boots.fetch_add(1, Ordering::Relaxed);
     }
     pub fn mem_disk(&self) -> &MemDisk {
         &self.inner.disk
@@ -265,9 +273,8 @@ impl Env for SimEnv {
     fn allocator(&self) -> Option<(&'static str, node::env::allocator::Memory)> {
         None
     }
-    /// Cities with a change feed lose their power only with `appendfsync always`.
     fn boot_id(&self) -> Option<String> {
-        Some("simulated".into())
+        Some(self.inner.boots.load(Ordering::Relaxed).to_string())
     }
     fn lacks_rule(&self, rule: &str) -> bool {
         self.inner.mutation.get() == Some(&rule)

@@ -1,7 +1,7 @@
 //! A change feed of the keys that are written all the time: whatever an end has cost, each write that is left has its entry, once.
-//! Only an end without a snapshot or an append-only file gives a gap.
+//! Only an end that may lose writes gives a gap.
 
-use super::plan::{End, Files, Plan};
+use super::plan::{End, Files, Job, Life, Plan};
 use crate::city::client::{Answer, Client};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,6 +15,15 @@ pub(super) fn is_in(plan: &Plan) -> bool {
     plan.everything.is_none() && plan.seed.is_multiple_of(2)
 }
 
+fn may_lose_writes(files: Files, life: &Life) -> bool {
+    match (files, life.end) {
+        (Files::Snapshots, end) => !matches!(end, End::ShutDown("" | "SAVE")),
+        (Files::Log(_), End::ShutDown(_)) => false,
+        (Files::Log(fsync), End::Power) if fsync != "always" => true,
+        (Files::Log(_), _) => life.jobs.iter().any(|(_, job)| *job == Job::LogAnew),
+    }
+}
+
 /// Nobody has written for some time. Each of these keys has a slot of its own.
 pub(super) async fn check(
     plan: &Plan,
@@ -26,8 +35,7 @@ pub(super) async fn check(
         return Err("feed: its stream cannot be read".into());
     };
     let mut last = BTreeMap::<String, (i64, String)>::new();
-    let is_unsaved = |end: End| plan.files == Files::Snapshots && !matches!(end, End::ShutDown("" | "SAVE"));
-    let mut gaps_left = plan.lives.iter().filter(|life| is_unsaved(life.end)).count();
+    let mut gaps_left = plan.lives.iter().filter(|life| may_lose_writes(plan.files, life)).count();
     for entry in FeedEntry::all_of(&stream) {
         if entry.number("slot") == Some(-1) && gaps_left > 0 {
             gaps_left -= 1;

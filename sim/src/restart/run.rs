@@ -235,8 +235,7 @@ fn cut_power(env: &SimEnv, stage: &Stage) {
         disk.list(LOG_DIRECTORY).unwrap_or_default().into_iter().filter(|name| name.ends_with(".incr.aof"));
     let read = |name: &str| disk.read(&format!("{LOG_DIRECTORY}/{name}")).unwrap_or_default();
     let written = Vec::from_iter(logs.map(|name| (read(&name), name)));
-    disk.crash(stage.trace.get());
-    env.flash_disk().crash(!stage.trace.get());
+    env.cut_power(stage.trace.get(), !stage.trace.get());
     for (before, name) in written {
         if before.iter().zip(read(&name)).any(|(old, new)| *old != new) {
             stage.has_zeros.set(true);
