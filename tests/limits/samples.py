@@ -181,6 +181,7 @@ _SAMPLES = {
     "search option": "DIALECT 2",
     "ft.create option, ft._createifnx option": "NOHL",
     "ft.hybrid option": "NOSORT",
+    "ft.info option": "LOCAL",
     "ft.get key, ft.mget key, ft.del key": "d",
     "language": "english",
     "condition": "@n>0",

@@ -214,7 +214,7 @@ PING =>
 # Patterns of command names, by the reason why they have no row. `a|b` is subcommand b of command a.
 LEFT_OUT = {
     "the peers run without these modules": "bf.* cf.* cms.* ft.* json.* tdigest.* topk.*",
-    "no peer has it": "changes|* mirror|* region|* observe|* object|tier client|maint_notifications",
+    "no peer has it": "backup|* changes|* mirror|* region|* observe|* object|tier client|maint_notifications",
     "text for people": "*|help lolwut *|doctor latency|graph memory|malloc-stats",
     "ends the connection or the server": "quit shutdown client|kill",
     "internal, or for debugging": "debug|* pfdebug pfselftest psync sync replconf restore-asking "
