@@ -65,6 +65,14 @@ impl Budget {
         Budget { size_limit, is_abandoned, ..self }
     }
 
+    /// For work that a command does besides its own, with one of so many parts of the limit.
+    pub(crate) fn with_part_of_its_work(self, parts: usize) -> Budget {
+        if !self.is_unlimited() {
+            self.ns_max.update(|ns| ns / parts);
+        }
+        self
+    }
+
     /// The command was accepted before, by a primary or by whoever wrote a file.
     pub fn is_unlimited(&self) -> bool {
         self.ns_max.get() == usize::MAX

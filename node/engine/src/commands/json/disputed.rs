@@ -6,6 +6,7 @@
 
 use crate::Error;
 use crate::execute::command_context::Cx;
+use crate::keys::Budget;
 use crate::keys::origin::Origin;
 use crate::text::json_path::Path;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +16,15 @@ use storage::value::json::Json;
 type Write = fn(&mut Cx) -> Result<(), Error>;
 
 const DISPUTED: &str = "ERR Versions of RedisJSON disagree on what this path changes";
+/// The check searches the document before the write does, and both count for the command's limit. So it gets one such part of a budget.
+const BUDGET_PARTS: usize = 8;
 
 /// Runs a command whose arguments begin with a key and a path.
 #[inline]
 pub(super) fn write(cx: &mut Cx, write: Write) -> Result<(), Error> {
     let (args, is_suspect) = (cx.args, cx.args.get(2).is_some_and(|path| may_be_disputed(path)));
     if is_suspect {
-        with_care(cx, 1, write, |cx| is_disputed(cx, args[1], args[2], false))
+        with_care(cx, 1, write, |cx| is_disputed(cx, args[1], args[2], false, &budget(cx)))
     } else {
         write(cx)
     }
@@ -32,7 +35,7 @@ pub(super) fn delete(cx: &mut Cx, write: Write) -> Result<(), Error> {
     let args = cx.args;
     let is_suspect = |path: &&[u8]| may_be_disputed(path) || path.iter().any(|byte| b"*:".contains(byte));
     with_care(cx, 1, write, |cx| {
-        args.get(2).is_some_and(is_suspect) && is_disputed(cx, args[1], args[2], true)
+        args.get(2).is_some_and(is_suspect) && is_disputed(cx, args[1], args[2], true, &budget(cx))
     })
 }
 
@@ -42,6 +45,7 @@ pub(super) fn write_many(cx: &mut Cx, write: Write) -> Result<(), Error> {
     with_care(cx, triplets.len(), write, |cx| {
         // Documents that an earlier triplet has changed, and whether by a path that may lead anywhere.
         let (mut changed, mut paths) = (BTreeMap::new(), BTreeSet::new());
+        let budget = budget(cx);
         triplets.iter().any(|&[key, path, _]| {
             let is_plain = path.starts_with(b"$")
                 && !path.iter().any(|byte| b"*:-'\" ".contains(byte))
@@ -51,7 +55,7 @@ pub(super) fn write_many(cx: &mut Cx, write: Write) -> Result<(), Error> {
                 !was_plain || !is_plain || parents.any(|parent| paths.contains(&(key, parent)))
             });
             paths.insert((key, path));
-            depends_on_earlier || may_be_disputed(path) && is_disputed(cx, key, path, false)
+            depends_on_earlier || may_be_disputed(path) && is_disputed(cx, key, path, false, &budget)
         })
     })
 }
@@ -90,12 +94,18 @@ fn with_care(
     Ok(())
 }
 
+fn budget(cx: &Cx) -> Budget {
+    cx.keys.budget().with_part_of_its_work(BUDGET_PARTS)
+}
+
 /// The write itself reports what is wrong with the key or the path. A server that has logged newer syntax knows it.
-fn is_disputed(cx: &mut Cx, key: &[u8], text: &[u8], deletes: bool) -> bool {
+/// A path that outlasts the budget counts as disputed.
+fn is_disputed(cx: &mut Cx, key: &[u8], text: &[u8], deletes: bool, budget: &Budget) -> bool {
     let (Ok(path), Some(json)) = (Path::parse(text), stored(cx, key)) else { return false };
     cx.keys.locks.give_way();
+    budget.allow_for(json.bytes() / BUDGET_PARTS);
     !cx.keys.is_replayed && path.has_newer_syntax()
-        || path.is_disputed(json.root(), deletes, &super::budget(cx, &json)).unwrap_or(true)
+        || path.is_disputed(json.root(), deletes, budget).unwrap_or(true)
 }
 
 fn stored(cx: &mut Cx, key: &[u8]) -> Option<Json> {

@@ -261,3 +261,20 @@ fn a_write_on_which_versions_disagree_is_replayed_as_its_result() {
         assert_eq!(replayed.contains(result.lines().nth(1).unwrap()), is_disputed, "{write}: {replayed}");
     }
 }
+
+#[test]
+fn the_paths_of_one_write_share_a_small_budget_for_the_question_whether_versions_disagree() {
+    let members: Vec<_> = (0..10_000).map(|number| format!(r#""{number}":0"#)).collect();
+    // The search for this name counts as 0.1 s.
+    let path = format!(r#"'$["{}","0"]'"#, "x".repeat(160_000));
+    for (count, first_replayed) in [(2, "JSON.MSET"), (8, "JSON.SET")] {
+        let (mut r, mut write) = (Runner::hot(), String::from("JSON.MSET"));
+        for key in 0..count {
+            r.run(&format!("JSON.SET {key} $ '{{{}}}'", members.join(",")));
+            write += &format!(" {key} {path} 1");
+        }
+        r.replayed();
+        assert_eq!(r.run(&write), "+OK\r\n");
+        assert!(r.replayed().concat().contains(first_replayed), "{count} keys");
+    }
+}
