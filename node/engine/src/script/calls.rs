@@ -62,11 +62,13 @@ impl From<Error> for Refusal {
     }
 }
 
+#[cold]
 fn refused<T>(text: &'static str) -> Result<T, Refusal> {
     Err(Refusal::Error(Error::text(text)))
 }
 
 /// Tells what a command answered, an error twice as Redis does: as what a script gets, and as the reply.
+#[cold]
 fn tell_reply(debugger: &Debugger, reply: &[u8]) {
     if reply.first() == Some(&b'-') {
         debugger.tell_error(reply.strip_suffix(b"\r\n").unwrap_or(reply));
@@ -168,6 +170,7 @@ impl Run<'_, '_> {
     }
 
     /// `redis.acl_check_cmd`: whether the script's user may run a command.
+    #[cold]
     fn acl_check(&mut self, args: Args, out: &mut Reply) -> Result<(), &'static str> {
         self.context.host.renew_user(&mut self.session);
         let spec = self
@@ -216,7 +219,11 @@ impl Run<'_, '_> {
             self.bring(spec, args)?;
             self.lock(spec, args, &slots)?;
             self.keys.db = self.session.db;
-            self.check_presence(spec, args, &slots, route)?;
+            if let [slot] = *slots
+                && route != Route::Here
+            {
+                self.check_presence(spec, args, slot, route)?;
+            }
             self.look_for_values(spec, args)?;
             self.begin_writing(spec)?;
             self.check_effects(spec)?;
@@ -375,17 +382,9 @@ impl Run<'_, '_> {
         Ok(route)
     }
 
-    fn check_presence(
-        &mut self,
-        spec: &Spec,
-        args: Args,
-        slots: &[Slot],
-        route: Route,
-    ) -> Result<(), Refusal> {
-        let slot = match *slots {
-            [slot] if route != Route::Here => slot,
-            _ => return Ok(()),
-        };
+    /// In a slot that moves key by key: whether the command's keys are at this node.
+    #[cold]
+    fn check_presence(&mut self, spec: &Spec, args: Args, slot: Slot, route: Route) -> Result<(), Refusal> {
         admission::check_database(self.context, spec.command.flags)
             .and(admission::check_patterns(spec, args))
             .or_else(|_| refused(NOT_LOCAL))?;
@@ -450,6 +449,7 @@ impl Run<'_, '_> {
         Ok(())
     }
 
+    #[inline(never)]
     fn lock_slot(&mut self, slot: Slot) -> Result<(), Refusal> {
         let Some(token) = self.terms.token.as_ref().filter(|_| !self.is_on_worker) else {
             for _ in 0..LOCK_SPINS_MAX {
@@ -513,6 +513,7 @@ impl Run<'_, '_> {
         Err(Refusal::NotOnWorker)
     }
 
+    #[cold]
     fn give_up<T>(&mut self, again: Again) -> Result<T, Refusal> {
         if again == Again::NeedsGate {
             self.known.source.needs_gate().store(true, Ordering::Relaxed);

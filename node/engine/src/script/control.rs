@@ -19,6 +19,8 @@ const WRITTEN: u8 = 1;
 const KILLED: u8 = 2;
 /// As `KILLED`, by the node.
 const STOPPED: u8 = 3;
+/// Choice: room for a job's data. Beside a longer command the allocations do not count.
+const SPARE_BYTES_MAX: usize = 16 << 10;
 
 /// A script that runs.
 #[derive(Debug)]
@@ -40,11 +42,28 @@ pub struct Running {
 
 impl Running {
     pub fn new(name: Arc<str>, is_eval: bool, is_replayed: bool, started: Mono, command: Args) -> Running {
-        let command = match is_eval {
-            // Only FUNCTION STATS tells it.
-            true => Vec::new(),
-            false => command.iter().map(|a| a.to_vec()).collect(),
-        };
+        Running::with_buffers(name, is_eval, is_replayed, started, command, &mut Vec::new())
+    }
+    /// Takes the buffers for a function's command from `spare`, see [`Running::into_buffers`].
+    #[inline]
+    pub(super) fn with_buffers(
+        name: Arc<str>,
+        is_eval: bool,
+        is_replayed: bool,
+        started: Mono,
+        args: Args,
+        spare: &mut Vec<Vec<u8>>,
+    ) -> Running {
+        let mut command = Vec::new();
+        // Only FUNCTION STATS tells it.
+        if !is_eval {
+            command = std::mem::take(spare);
+            command.resize_with(args.len(), Vec::new);
+            for (copy, arg) in command.iter_mut().zip(args) {
+                copy.clear();
+                copy.extend_from_slice(arg);
+            }
+        }
         Running {
             name,
             is_eval,
@@ -56,6 +75,12 @@ impl Running {
             slots: SmallVec::new(),
             may_hold_more: AtomicBool::new(true),
         }
+    }
+    /// The buffers of its command, if they are small enough to keep for the next function.
+    pub(super) fn into_buffers(self) -> Vec<Vec<u8>> {
+        let bytes: usize = self.command.iter().map(Vec::capacity).sum();
+        let is_small = bytes + self.command.capacity() * size_of::<Vec<u8>>() <= SPARE_BYTES_MAX;
+        if is_small { self.command } else { Vec::new() }
     }
     /// For a script that holds these slots, and neither the token nor the exclusive global lock.
     pub(super) fn holding_only(self, slots: SmallVec<[Slot; 4]>) -> Running {
@@ -383,6 +408,20 @@ mod tests {
 
     fn running(is_eval: bool, started: u64) -> Arc<Running> {
         Arc::new(Running::new("x".into(), is_eval, false, Mono(started), &[]))
+    }
+
+    #[test]
+    fn a_function_reuses_small_buffers_and_shows_only_its_own_command() {
+        let mut spare = Vec::new();
+        let long = vec![b'x'; SPARE_BYTES_MAX];
+        for (args, kept) in
+            [(&[&b"FCALL"[..], b"first", b"1", b"k"][..], 4), (&[b"FCALL", b"f", b"0"], 3), (&[&long], 0)]
+        {
+            let function = Running::with_buffers("f".into(), false, false, Mono(0), args, &mut spare);
+            assert_eq!(function.command, args);
+            spare = function.into_buffers();
+            assert_eq!(spare.len(), kept);
+        }
     }
 
     #[test]

@@ -142,6 +142,8 @@ pub struct LocalScripts {
     lane: Option<usize>,
     /// The user of the last script. The next one mostly has the same, whose count of references then stays as it is.
     user: Option<std::sync::Arc<crate::acl::User>>,
+    /// The buffers of the last function's [`control::Running::command`].
+    spare_command: Vec<Vec<u8>>,
     /// What the last script did.
     pub last: LastRun,
     /// Debugs the scripts of this thread, which runs no others.
@@ -190,6 +192,7 @@ impl LocalScripts {
             known: Default::default(),
             lane: None,
             user: None,
+            spare_command: Vec::new(),
             last: LastRun::default(),
             debugger: None,
             aside: None,

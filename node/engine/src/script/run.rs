@@ -418,7 +418,9 @@ fn invoke<'g>(
     context.is_script = true;
     let is_eval = prepared.kind == Kind::Eval;
     let name = prepared.known.name.clone();
-    let running = Running::new(name, is_eval, session.is_primary_link, context.now.mono, args);
+    let spare = &mut context.local.scripts.spare_command;
+    let running =
+        Running::with_buffers(name, is_eval, session.is_primary_link, context.now.mono, args, spare);
     let may_hold_any = terms.token.is_some() || terms.wants_token || context.exclusive.is_some();
     let running = Arc::new(if may_hold_any { running } else { running.holding_only(keys.locks.slots()) });
     let lane = *context.local.scripts.lane.get_or_insert_with(|| engine.scripts.control.new_lane());
@@ -530,6 +532,9 @@ fn invoke<'g>(
     };
     if is_usable {
         context.local.scripts.put_back(prepared.kind, vm, &engine.scripts);
+    }
+    if !is_eval && let Some(running) = Arc::into_inner(running) {
+        context.local.scripts.spare_command = running.into_buffers();
     }
     again
 }
