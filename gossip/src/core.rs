@@ -374,7 +374,7 @@ impl Core {
             NotLeader { id, leader } => self.on_not_leader(now, id, leader),
             HandOver { shard, tenure } => self.on_hand_over(now, from, shard, tenure, out),
             HandOverRefused { shard, reason } => self.on_hand_over_refused(shard, reason, out),
-            StepAside { tenure } => self.on_step_aside(tenure, out),
+            StepAside { tenure } => self.on_step_aside(from, tenure, out),
             Vitals { numbers, .. } if numbers[1..] != [0; 7] && lineage == self.record.topology.lineage => {
                 self.on_confirmed(process, numbers)
             }

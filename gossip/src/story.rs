@@ -446,6 +446,24 @@ fn a_primary_that_ends_waits_for_no_heir_when_all_nodes_end() {
     assert_eq!(world.answers.get(&99), Some(&Err(Refusal::Changed)));
 }
 
+#[test]
+fn c8_only_its_primary_can_tell_a_successor_that_it_has_all_writes() {
+    let failover = Command::Failover(FailoverMode::Default);
+    for (asking, command, is_heard) in
+        [(1, Command::ShutDown, true), (4, failover.clone(), true), (4, failover, false)]
+    {
+        let mut world = World::created(3, 3);
+        let term = world.topo(0).shard_of(world.id(1)).unwrap().epoch;
+        if !is_heard {
+            world.kill(1);
+        }
+        world.step(asking, Event::Command { token: 900, command });
+        world.run(5000);
+        assert!(world.serves(4));
+        assert_eq!(world.core(4).has_all_writes_of(term), is_heard);
+    }
+}
+
 /// The primary 0 hands over to its replica 1, which does not tell its position. Returns after `silence_ms`.
 fn hand_over_to_a_slow_replica((asking, command): (usize, Command), silence_ms: u64) -> World {
     let mut world = World::created(1, 2);

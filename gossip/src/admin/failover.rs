@@ -87,6 +87,12 @@ impl Core {
         self.submissions.asked_term == Some(term) && self.membership.is_online(former)
     }
 
+    /// Whether the primary of a term without an in-sync set has said that this node has all its writes (C8).
+    #[doc(hidden)]
+    pub fn has_all_writes_of(&self, term: Epoch) -> bool {
+        self.submissions.drained_term == Some(term)
+    }
+
     /// At the primary: pause, let the replica catch up, stop, and have it promoted.
     pub(crate) fn on_hand_over(
         &mut self,
@@ -128,6 +134,9 @@ impl Core {
         self.marks.hit(Mark::PlannedFailover);
         // W11: from here on this process does not serve in this term, whatever becomes of the request.
         self.release_tenure(out);
+        if self.record.topology.shard(shard).is_some_and(|s| !s.strict || s.lossy) {
+            self.send(to, Message::StepAside { tenure: epoch }, out);
+        }
         self.submit_own(now, Request::HandOver { shard, epoch, to, generation }, out);
     }
 
@@ -179,9 +188,17 @@ impl Core {
         }
     }
 
-    /// The leader is about to remove our slotless shard and would have to wait for our lease.
-    pub(crate) fn on_step_aside(&mut self, tenure: Epoch, out: &mut Vec<Effect>) {
-        let Some(mine) = &self.tenure else { return };
+    /// At a primary: the leader is about to remove our slotless shard and would have to wait for our lease.
+    /// At a replica: our primary has stepped aside for us.
+    pub(crate) fn on_step_aside(&mut self, from: NodeId, tenure: Epoch, out: &mut Vec<Effect>) {
+        let Some(mine) = &self.tenure else {
+            let shard = self.record.topology.shard_of(self.record.node);
+            if from != self.record.node && shard.is_some_and(|s| (s.primary.node, s.epoch) == (from, tenure))
+            {
+                self.submissions.drained_term = Some(tenure);
+            }
+            return;
+        };
         if mine.epoch == tenure && !self.record.topology.has_slots(mine.shard) {
             self.release_tenure(out);
         }

@@ -22,6 +22,8 @@ pub(crate) struct Submissions {
     pub hand_over: Option<HandOverWait>,
     /// The last term whose primary this node has asked to hand over.
     pub asked_term: Option<Epoch>,
+    /// The last term whose primary has said that it has stopped, and that this node has all its writes.
+    pub drained_term: Option<Epoch>,
 }
 
 #[derive(Debug)]
@@ -73,7 +75,13 @@ pub(crate) struct HandOverWait {
 impl Submissions {
     pub fn new(boot: Boot) -> Submissions {
         // Numbers of an earlier life are never used again, so that no old answer fits.
-        Submissions { next_id: boot.0 << 32, open: BTreeMap::new(), hand_over: None, asked_term: None }
+        Submissions {
+            next_id: boot.0 << 32,
+            open: BTreeMap::new(),
+            hand_over: None,
+            asked_term: None,
+            drained_term: None,
+        }
     }
     pub fn next_deadline(&self) -> Mono {
         let open = self.open.values().map(|o| o.next_try.min(o.deadline));

@@ -122,7 +122,8 @@ pub enum Message {
         shard: ShardId,
         reason: Refusal,
     },
-    /// The leader asks a primary without slots to release its term.
+    /// The leader asks a primary without slots to release its term. From a primary to its replica: it has released the term, and
+    /// that replica has all its writes. Releases up to 0.3.0 ignore that.
     StepAside {
         tenure: Epoch,
     },

@@ -7,7 +7,7 @@ use crate::shared::Shared;
 use futures_util::FutureExt;
 use gossip::topology::Shard;
 use gossip::{Core, Event, Topology};
-use proto::{Epoch, Mono, NodeId, Now, Offset, ShardId, Slot, SlotRange};
+use proto::{Epoch, FeatureLevel, Mono, NodeId, Now, Offset, ShardId, Slot, SlotRange};
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl<E: Env> Roles<E> {
                 // Replies are held before anything can be served.
                 let failed = self.followed.filter(|(node, term)| !core.has_handed_over(*node, *term));
                 let may_lack_writes = (!shard.strict || shard.lossy)
-                    && failed.is_some_and(|(node, _)| !self.has_left_nothing(core, node));
+                    && self.followed.is_some_and(|(node, term)| !self.has_all_writes(core, node, term));
                 self.in_sync.lead(core, failed.map(|(node, _)| node), self.shared.env.now());
                 if self.followed.take().is_some() || self.stream_epoch != shard.epoch {
                     replica::lead(&self.shared);
@@ -148,16 +148,10 @@ impl<E: Env> Roles<E> {
         self.follow(core, topology);
     }
 
-    /// Whether a former primary lives, and has just been heard of with no more than this node has, as one that shuts down. Its change
-    /// feeds have waited for this node (C3).
-    fn has_left_nothing(&self, core: &Core, former: NodeId) -> bool {
-        let Some(peer) = core.membership().peer(former) else { return false };
-        // The stream stands still while the voters decide.
-        let heard = if peer.offset == self.shared.feed.end().0 { peer.heard } else { Mono(0) };
-        let silence = self.followed_at().map(|at| self.shared.env.now().mono.since(at.max(heard)));
-        core.membership().is_online(former)
-            && peer.offset <= self.shared.feed.end().0
-            && silence.is_some_and(|silence| silence < Duration::from_secs(1))
+    /// Whether a former primary has handed over with all its writes. An older release does not say so, and is believed if it was asked to.
+    fn has_all_writes(&self, core: &Core, former: NodeId, term: Epoch) -> bool {
+        let is_older = self.shared.lowest_level([former]) < Some(FeatureLevel::ONE_SERVER);
+        core.has_all_writes_of(term) || is_older && core.has_handed_over(former, term)
     }
 
     /// Follows the primary of our shard, as who we are now.
