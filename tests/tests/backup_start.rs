@@ -92,6 +92,23 @@ fn a_snapshot_from_before_the_backup_is_kept_through_later_restores() {
 }
 
 #[test]
+fn a_snapshot_of_an_unknown_term_is_kept_under_a_name_of_its_own() {
+    let (place, elsewhere) = (Place::new(), Place::new());
+    let other = sending(&elsewhere, &[]);
+    other.client().ok("SAVE");
+    let saved_ms = other.run("LASTSAVE").parse::<u64>().unwrap() * 1000;
+    let mut server = sending(&place, &["--restore-from", &place.url, "--save", "3600 1"]);
+    server.client().ok("SET k 1");
+    let reached_ms = || place.reaches(server.client(), &[]).parse::<u64>().unwrap();
+    eventually("the backup is later than the file", || reached_ms() > saved_ms + 1000);
+    server.kill();
+    std::fs::copy(other.dir.join("dump.rdb"), server.dir.join("dump.rdb")).unwrap();
+    server.start_again();
+    assert_eq!(server.run("GET k"), "1");
+    assert!(kept_files(&server)[0].starts_with("dump.rdb.before-restore-"));
+}
+
+#[test]
 fn a_start_keeps_a_snapshot_that_is_newer_and_needs_no_store_after_a_shutdown() {
     let place = Place::new();
     let mut server = sending(&place, &["--restore-from", &place.url, "--save", "3600 1"]);

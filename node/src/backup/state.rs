@@ -33,6 +33,8 @@ pub struct BackupState {
     pub clock: Arc<SteadyClock>,
     /// The clock of this primary has stepped back, and no term has begun since.
     pub has_stepped_back: AtomicBool,
+    /// Terms and offsets have shown that the backup has all of the RDB file from which this process has started, and more (B12).
+    pub is_snapshot_superseded: AtomicBool,
     /// `None`: the file has not been read.
     own_terms: Mutex<Option<OwnTerms>>,
     /// Held while that file is written.
@@ -183,6 +185,7 @@ impl BackupState {
             report: Mutex::default(),
             clock: Arc::default(),
             has_stepped_back: AtomicBool::new(false),
+            is_snapshot_superseded: AtomicBool::new(false),
             own_terms: Mutex::default(),
             writing_own_terms: Mutex::default(),
             has_own_terms_failed: AtomicBool::new(false),

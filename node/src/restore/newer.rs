@@ -14,6 +14,7 @@ use backup::plan::Backup;
 use backup::{Error, Result, Stamp};
 use proto::ShardId;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use storage::rdb::{Decoder, Event, LoadOptions};
 
 /// The auxiliary fields that count here stand before those of any length.
@@ -28,22 +29,32 @@ pub(super) struct Snapshot {
     saved_ms: Option<Stamp>,
 }
 
+/// What says that a file is older than the backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    Position,
+    Clock,
+}
+
 impl Snapshot {
-    /// Whether a log has writes that the file lacks. The clock decides only if the node's own terms do not.
-    fn is_before(&self, log: Name, own: &OwnTerms) -> bool {
+    /// `Some`: a log has writes that the file lacks. The clock decides only if the node's own terms do not.
+    fn is_before(&self, log: Name, own: &OwnTerms) -> Option<Evidence> {
         let by_terms = self.position.and_then(|(term, offset)| match term {
             BEFORE_ALL => Some(true),
             _ if term == log.term => Some(offset.is_some_and(|offset| offset < log.offsets().1)),
             _ => own.is_before(term, log.term),
         });
-        // A server that was shut down has saved after its last upload.
-        by_terms.unwrap_or_else(|| self.saved_ms.is_some_and(|saved_ms| saved_ms + 1000 < log.stamp))
+        match by_terms {
+            Some(is_before) => is_before.then_some(Evidence::Position),
+            // A server that was shut down has saved after its last upload.
+            None => self.saved_ms.filter(|saved_ms| saved_ms + 1000 < log.stamp).map(|_| Evidence::Clock),
+        }
     }
 
-    /// Its name once the backup has replaced it. Without a position only a clock says that it is older, so no other file takes that name.
-    fn kept_name(&self, dbfilename: &str) -> String {
-        match (self.position, self.saved_ms) {
-            (None, Some(saved_ms)) => format!("{dbfilename}.before-restore-{}", saved_ms / 1000),
+    /// Its name once the backup has replaced it. Only a file that is certain to be superseded gets the name that a later one takes too.
+    fn kept_name(&self, dbfilename: &str, is_superseded: bool) -> String {
+        match self.saved_ms {
+            Some(saved_ms) if !is_superseded => format!("{dbfilename}.before-restore-{}", saved_ms / 1000),
             _ => format!("{dbfilename}.before-restore"),
         }
     }
@@ -90,14 +101,16 @@ pub(super) async fn newer_moment<E: Env>(
         Err(Error::Store(text)) => Err(Error::Store(format!(
             "The backup may be newer than {dbfilename}. To load that file all the same, start without restore-from. {text}"
         ))),
-        Ok(Some(moment)) => {
+        Ok(Some((moment, evidence))) => {
+            let is_superseded = evidence == Evidence::Position;
+            shared.backup.is_snapshot_superseded.store(is_superseded, Ordering::Relaxed);
             tracing::warn!(
                 "restore-from: the backup is newer than {dbfilename}, and is loaded in its place. The file stays as {}",
-                snapshot.kept_name(&dbfilename)
+                snapshot.kept_name(&dbfilename, is_superseded)
             );
             Ok(Some(moment))
         }
-        result => result,
+        result => result.map(|_| None),
     }
 }
 
@@ -106,7 +119,7 @@ async fn compare<E: Env>(
     wish: &Wish,
     snapshot: Snapshot,
     member: Option<(OwnerId, ShardId)>,
-) -> Result<Option<Moment>> {
+) -> Result<Option<(Moment, Evidence)>> {
     let place = wish.open(shared).await?;
     let backup = place.survey().await?;
     wish.check_first_start(shared, &backup).await?;
@@ -127,22 +140,23 @@ async fn compare<E: Env>(
     // A single server does not load what a copy of it or its successor has written.
     if member.is_none() && own.writer_of(log.term, log.stamp) == Writer::Other {
         let last = own.last_logged().and_then(|term| homes.iter().find_map(|objects| objects.last_log(term)));
-        let is_newer = |last: &Name| {
-            own.writer_of(last.term, last.stamp) != Writer::Other && snapshot.is_before(*last, &own)
+        let Some(last) = last.filter(|last| own.writer_of(last.term, last.stamp) != Writer::Other) else {
+            return Ok(None);
         };
-        let moment = last.filter(is_newer).map(|last| Moment::At(last.stamp));
-        return Ok(moment.filter(|moment| backup.plan(*moment, false).is_ok()));
+        let moment = Moment::At(last.stamp);
+        let evidence = snapshot.is_before(last, &own).filter(|_| backup.plan(moment, false).is_ok());
+        return Ok(evidence.map(|evidence| (moment, evidence)));
     }
-    let is_newer = match snapshot.position {
-        Some((term, _)) if has(&homes[at + 1..], term) => false,
+    let evidence = match snapshot.position {
+        Some((term, _)) if has(&homes[at + 1..], term) => None,
         // Retention has deleted that term, or the place is an older copy of itself.
         Some((term, _)) if !has(&homes, term) => snapshot.is_before(log, &own),
-        Some((term, Some(offset))) => objects.is_beyond(term, offset),
-        Some((term, None)) => objects.is_beyond_term(term),
+        Some((term, Some(offset))) => objects.is_beyond(term, offset).then_some(Evidence::Position),
+        Some((term, None)) => objects.is_beyond_term(term).then_some(Evidence::Position),
         None if own.last().is_none() => snapshot.is_before(log, &own),
-        None => snapshot.saved_ms.is_some_and(|saved_ms| saved_ms <= since),
+        None => snapshot.saved_ms.filter(|saved_ms| *saved_ms <= since).map(|_| Evidence::Clock),
     };
-    Ok(is_newer.then_some(Moment::End))
+    Ok(evidence.map(|evidence| (Moment::End, evidence)))
 }
 
 /// What a shard has written under each number of its owner `id`, the oldest first.
@@ -160,7 +174,9 @@ pub(super) fn own_homes<'a>(
 /// Moves the RDB file out of the way of a restore, if there is one.
 pub(super) async fn keep_snapshot<E: Env>(shared: &Shared<E>) -> Result<()> {
     let (disk, path) = (shared.env.disk(), shared.settings().dbfilename.clone());
-    let kept = read_head(shared).await?.kept_name(&path);
+    // A second attempt finds another file.
+    let is_superseded = shared.backup.is_snapshot_superseded.swap(false, Ordering::Relaxed);
+    let kept = read_head(shared).await?.kept_name(&path, is_superseded);
     let rename = move || match disk.rename(&path, &kept).and_then(|()| disk.sync_dir("")) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(unusable(&path, &error)),
         _ => Ok(()),
