@@ -5,8 +5,9 @@ use crate::error::{Error, Result};
 use crate::index::Index;
 use crate::index::document::Stems;
 use crate::language::Language;
+use crate::query::expand::{Expander, expand_within};
 use crate::query::parse::parse;
-use crate::query::{Bound, Node, NodeKind, Parameters, Query, expand, explain};
+use crate::query::{Bound, Node, NodeKind, Parameters, Query, explain};
 use crate::schema::Schema;
 use crate::scorer::Scorer;
 use crate::settings;
@@ -35,8 +36,7 @@ pub struct Options {
     /// WITHCOUNT: an aggregation counts the rows behind its LIMIT too.
     pub(crate) counts_all: bool,
     is_verbatim: bool,
-    /// False: words are expanded to their stems alone.
-    has_all_forms: bool,
+    expander: Expander,
     keeps_stop_words: bool,
     pub(crate) slop: Option<u32>,
     pub(crate) in_order: bool,
@@ -60,7 +60,7 @@ impl Options {
             scorer: defaults.scorer,
             counts_all: false,
             is_verbatim: false,
-            has_all_forms: true,
+            expander: Expander::All,
             keeps_stop_words: false,
             slop: None,
             in_order: false,
@@ -111,7 +111,7 @@ impl Options {
         } else if args.word("EXPANDER") {
             let name =
                 args.next().ok_or_else(|| bad("EXPANDER", "Expected an argument, but none provided"))?;
-            self.set_expander(name)?;
+            self.set_expander(name);
         } else if args.word("WITHCOUNT") {
             self.counts_all = true;
         } else if args.word("WITHOUTCOUNT") {
@@ -136,18 +136,14 @@ impl Options {
     }
 
     /// As in RediSearch, a name that it does not have expands nothing.
-    fn set_expander(&mut self, name: &[u8]) -> Result<()> {
+    fn set_expander(&mut self, name: &[u8]) {
         match name {
-            b"DEFAULT" => {}
-            b"SBSTEM" => self.has_all_forms = false,
-            b"PHONETIC" | b"SYNONYM" => {
-                return Err(Error::text(
-                    "EXPANDER takes DEFAULT and SBSTEM. The default adds sounds and synonyms",
-                ));
-            }
+            b"DEFAULT" => self.expander = Expander::All,
+            b"SBSTEM" => self.expander = Expander::Stems,
+            b"SYNONYM" => self.expander = Expander::Synonyms,
+            b"PHONETIC" => self.expander = Expander::Sounds,
             _ => self.is_verbatim = true,
         }
-        Ok(())
     }
 
     /// Reads an option that limits which documents FT.SEARCH looks at. False as in [`Options::read`].
@@ -219,11 +215,8 @@ impl Options {
         let mut query = parse(text, &options)?;
         let language = self.language(schema);
         if !self.is_verbatim {
-            let synonyms = if self.has_all_forms { index.synonyms() } else { Default::default() };
-            if !self.has_all_forms {
-                query.root.attributes.is_phonetic = Some(false);
-            }
-            expand::expand_within(&mut query.root, schema, &Stems::of(language), &synonyms, &mut 0, work)?;
+            let (stems, synonyms) = (Stems::of(language), index.synonyms());
+            expand_within(&mut query.root, schema, &stems, &synonyms, self.expander, &mut 0, work)?;
         }
         if language.is_chinese() {
             crate::query::chinese::split_query(&mut query.root, stop_words)?;

@@ -8,10 +8,20 @@ use crate::index::document::Stems;
 use crate::schema::{Kind, Schema};
 use crate::work::Work;
 
+/// Which other forms EXPANDER asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Expander {
+    All,
+    Stems,
+    Synonyms,
+    /// As in RediSearch, it disregards the attribute `$phonetic`.
+    Sounds,
+}
+
 /// Adds other forms to the words of a query, but not to those that are to be missing or may be so.
 pub fn expand(node: &mut Node, schema: &Schema, stems: &Stems, synonyms: &Synonyms) {
     // What passes the limits keeps the words that it has by then.
-    _ = expand_within(node, schema, stems, synonyms, &mut 0, &Work::without_caller());
+    _ = expand_within(node, schema, stems, synonyms, Expander::All, &mut 0, &Work::without_caller());
 }
 
 /// `bytes`: of the synonyms that were added so far.
@@ -20,12 +30,15 @@ pub(crate) fn expand_within(
     schema: &Schema,
     stems: &Stems,
     synonyms: &Synonyms,
+    expander: Expander,
     bytes: &mut usize,
     work: &Work<'_>,
 ) -> Result<()> {
     match &mut node.kind {
         NodeKind::Word { word, expansions } if !word.is_empty() && !is_number(word) => {
-            if let Some(groups) = synonyms.get(word) {
+            if matches!(expander, Expander::All | Expander::Synonyms)
+                && let Some(groups) = synonyms.get(word)
+            {
                 work.spend(20 * synonyms.len())?;
                 let others = synonyms.iter().filter(|(other, of)| *other != word && !of.is_disjoint(groups));
                 expansions.extend(others.map(|(other, _)| other.clone()));
@@ -36,13 +49,20 @@ pub(crate) fn expand_within(
                 schema.fields.len() * (1 + node.fields.as_ref().map_or(0, Vec::len)) + 4 * word.len(),
             )?;
             let has_sounds = has_sounds(schema, node.fields.as_deref());
-            if !has_sounds && node.attributes.is_phonetic == Some(true) {
+            let is_phonetic = match expander {
+                Expander::All => node.attributes.is_phonetic,
+                Expander::Sounds => None,
+                Expander::Stems | Expander::Synonyms => Some(false),
+            };
+            if !has_sounds && is_phonetic == Some(true) {
                 return Err(Error::text("field does not support phonetics"));
             }
-            if has_sounds && node.attributes.is_phonetic != Some(false) {
+            if has_sounds && is_phonetic != Some(false) {
                 expansions.extend(crate::language::sound::sound(word));
             }
-            if is_stemmed(schema, node.fields.as_deref()) {
+            if matches!(expander, Expander::All | Expander::Stems)
+                && is_stemmed(schema, node.fields.as_deref())
+            {
                 let stem = stems.stem(word);
                 expansions.push([b"+", stem.as_deref().unwrap_or(word)].concat());
                 expansions.extend(stem);
@@ -52,7 +72,7 @@ pub(crate) fn expand_within(
             for part in nodes {
                 part.attributes.is_phonetic =
                     part.attributes.is_phonetic.or(node.attributes.is_phonetic.filter(|is| !is));
-                expand_within(part, schema, stems, synonyms, bytes, work)?;
+                expand_within(part, schema, stems, synonyms, expander, bytes, work)?;
             }
         }
         _ => {}

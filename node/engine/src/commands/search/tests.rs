@@ -287,10 +287,21 @@ fn valkeys_clients_get_arrays_and_may_send_its_options() {
 #[test]
 fn an_expander_chooses_the_forms_of_a_word() {
     let mut r = runner();
-    r.all(&["HSET d:3 t worlds", "HSET d:4 t earth", "FT.SYNUPDATE i group world earth"]);
-    let counts = ["DEFAULT", "SBSTEM", "none"]
-        .map(|name| flat(&r.run(&format!("FT.SEARCH i world EXPANDER {name} LIMIT 0 0"))));
-    assert_eq!(counts, [":3", ":2", ":1"]);
+    r.all(&["FT.CREATE p PREFIX 1 p: SCHEMA t TEXT PHONETIC dm:en", "FT.SYNUPDATE p group world earth"]);
+    r.all(&["HSET p:same t world", "HSET p:stem t worlds", "HSET p:synonym t earth", "HSET p:sound t wurld"]);
+    // The answers of Redis Stack.
+    for (name, expected) in [
+        ("DEFAULT", &["same", "sound", "stem", "synonym"][..]),
+        ("SBSTEM", &["same", "stem"]),
+        ("SYNONYM", &["same", "synonym"]),
+        ("PHONETIC", &["same", "sound", "stem"]),
+        ("none", &["same"]),
+    ] {
+        let reply = r.run(&format!("FT.SEARCH p world EXPANDER {name} NOCONTENT"));
+        let mut found: Vec<_> = reply.lines().filter_map(|line| line.strip_prefix("p:")).collect();
+        found.sort_unstable();
+        assert_eq!(found, expected, "{name}");
+    }
 }
 
 #[test]
