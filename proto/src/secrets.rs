@@ -5,12 +5,16 @@
 pub type Rule = fn(&[&[u8]], usize) -> bool;
 
 /// By a command's name and, if it has one, that of the subcommand.
-pub const RULES: [(&str, Rule); 16] = [
+pub fn rules() -> impl Iterator<Item = &'static (&'static str, Rule)> {
+    RULES.iter().chain(LATER_RULES)
+}
+
+/// The rules of 0.3.0. Their number is part of a public type.
+pub const RULES: [(&str, Rule); 15] = [
     ("auth", auth),
     ("hello", hello),
     ("migrate", migrate),
     ("config|set", config_set),
-    ("cluster|config", cluster_config),
     ("acl|setuser", of_user),
     ("acl|getuser", of_user),
     ("acl|deluser", of_user),
@@ -23,13 +27,14 @@ pub const RULES: [(&str, Rule); 16] = [
     ("region|define", region_batch),
     ("region|load", region_batch),
 ];
+const LATER_RULES: &[(&str, Rule)] = &[("cluster|config", cluster_config)];
 
 /// Whether a command, as a user has typed it, has a secret.
 pub fn is_in(args: &[&[u8]]) -> bool {
     let is_named = |name: &str| {
         name.split('|').enumerate().all(|(place, word)| args.get(place).is_some_and(|arg| is(arg, word)))
     };
-    RULES.iter().any(|(name, rule)| is_named(name) && (0..args.len()).any(|index| rule(args, index)))
+    rules().any(|(name, rule)| is_named(name) && (0..args.len()).any(|index| rule(args, index)))
 }
 
 fn is(arg: &[u8], word: &str) -> bool {
@@ -86,8 +91,7 @@ pub fn get_keys(args: &[&[u8]], index: usize) -> bool {
 
 /// For a command whose arguments from `first` on are another command.
 pub fn is_in_command(args: &[&[u8]], first: usize, index: usize) -> bool {
-    index > first
-        && RULES.iter().any(|(name, _)| name.split('|').next().is_some_and(|name| is(args[first], name)))
+    index > first && rules().any(|(name, _)| name.split('|').next().is_some_and(|name| is(args[first], name)))
 }
 
 /// The values of `auth-pass` and `sentinel-pass`.

@@ -109,7 +109,7 @@ fn disconnect<E: Env>(shared: &Shared<E>, ids: &BTreeSet<u64>, spared: Option<u6
     // Now, so that none of them takes an element that is pushed after the reply.
     for (link, waiter) in shared.clients.shared_waits.with_links() {
         if shared.clients.get(link).is_some_and(|link| link.is_killed()) {
-            shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
+            shared.give_back_shared_wait(waiter.session);
         }
     }
     clients.iter().for_each(|client| shared.tell(client, ClientMessage::Kill { is_soft: true }));
@@ -157,12 +157,13 @@ fn end_denied_waits<E: Env>(shared: &Shared<E>) {
     };
     for client in shared.clients.all() {
         if client.waits_for().is_some_and(|waiter| is_denied(&client, &waiter) && waiter.claim()) {
-            shared.tell(&client, ClientMessage::Resubmit);
+            client.is_retry_claimed.store(true, Ordering::Relaxed);
+            shared.tell(&client, ClientMessage::Retry);
         }
     }
     for (link, waiter) in shared.clients.shared_waits.with_links() {
         if shared.clients.get(link).is_some_and(|link| is_denied(&link, &waiter)) {
-            shared.claim_shared_wait(waiter.session, ClientMessage::Resubmit);
+            shared.give_back_shared_wait(waiter.session);
         }
     }
 }

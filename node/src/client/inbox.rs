@@ -33,9 +33,6 @@ pub enum WorkerMessage<S> {
     FlashFull(u64, tokio::sync::oneshot::Sender<bool>),
     /// Users have changed: a client that waits for what it may not any more is told so.
     UsersChanged,
-    /// The worker drops this when the messages before it have had their effect, also on waits at other nodes.
-    #[doc(hidden)]
-    Barrier(tokio::sync::mpsc::Sender<()>),
     /// Large values that were removed, to be freed between batches.
     Garbage(crate::memory::lazy_free::Garbage),
     /// It is time for background work.
@@ -44,6 +41,13 @@ pub enum WorkerMessage<S> {
     Released,
     /// The node ends.
     Stop,
+}
+
+/// What an inbox holds. [`WorkerMessage`] is public, and so cannot get more variants.
+pub(crate) enum InboxEntry<S> {
+    Message(WorkerMessage<S>),
+    /// The worker drops this when the messages before it have had their effect, also on waits at other nodes.
+    Barrier(tokio::sync::mpsc::Sender<()>),
 }
 
 /// What a client's worker is told of it.
@@ -68,9 +72,6 @@ pub enum ClientMessage {
     Farewell,
     /// The slot of this shard channel is another shard's now.
     ChannelMoved(Vec<u8>),
-    /// As [`ClientMessage::Retry`], for a wait that the sender has claimed.
-    #[doc(hidden)]
-    Resubmit,
 }
 
 /// A connection on its way from one worker to another: nothing of it is in progress but this.
@@ -86,16 +87,21 @@ pub struct Past {
     /// Primaries that have its writes, as the router's `Routed::written` has them.
     pub written: Vec<(proto::NodeId, proto::Epoch)>,
     pub written_here: u64,
-    pub has_sent_write: bool,
-    pub written_slots: u64,
     pub has_used_keys: bool,
     pub reads_at_primary: bool,
+}
+
+/// The rest of that, for WAIT. [`Past`] is public, and so cannot get more fields.
+#[derive(Default, Debug)]
+pub(crate) struct SentWrites {
+    pub has_sent_write: bool,
+    pub written_slots: u64,
 }
 
 /// A worker's inbox. Bounded by its senders: each message answers a command, carries what it removed or a message whose
 /// receiver has an output limit.
 pub struct WorkerInbox<S> {
-    messages: SegQueue<WorkerMessage<S>>,
+    messages: SegQueue<InboxEntry<S>>,
     /// Rings for each message.
     pub waker: Arc<WorkerWaker>,
     /// A message for a cron run is on its way.
@@ -123,7 +129,10 @@ impl<S> Default for WorkerInbox<S> {
 
 impl<S> WorkerInbox<S> {
     pub fn post(&self, message: WorkerMessage<S>) {
-        self.messages.push(message);
+        self.post_entry(InboxEntry::Message(message));
+    }
+    pub(crate) fn post_entry(&self, entry: InboxEntry<S>) {
+        self.messages.push(entry);
         self.waker.wake();
     }
     /// Asks for a cron run, unless one is asked for already.
@@ -158,7 +167,15 @@ impl<S> WorkerInbox<S> {
     pub(crate) fn len(&self) -> usize {
         self.messages.len()
     }
+    /// The next message. It drops the barriers before that.
     pub fn take(&self) -> Option<WorkerMessage<S>> {
+        loop {
+            if let InboxEntry::Message(message) = self.take_entry()? {
+                return Some(message);
+            }
+        }
+    }
+    pub(crate) fn take_entry(&self) -> Option<InboxEntry<S>> {
         self.messages.pop()
     }
 }

@@ -30,6 +30,10 @@ pub struct Client {
     pub(crate) moving_subscriptions: Mutex<Option<Box<super::pubsub::Subscriptions>>>,
     /// Its request for the replication stream, while it moves to the first worker.
     pub(crate) moving_sync: Mutex<Option<crate::replica::state::SyncRequest>>,
+    /// What the router has noted of its writes, while it moves to another worker.
+    pub(crate) moving_writes: Mutex<super::inbox::SentWrites>,
+    /// Another thread has claimed its wait, so that its command runs again.
+    pub(crate) is_retry_claimed: AtomicBool,
     pub peer: SocketAddr,
     pub own: SocketAddr,
     /// It came by the Unix socket at this path.
@@ -296,6 +300,8 @@ impl Clients {
             owner: AtomicUsize::new(worker),
             moving_subscriptions: Mutex::default(),
             moving_sync: Mutex::default(),
+            moving_writes: Mutex::default(),
+            is_retry_claimed: AtomicBool::new(false),
             peer,
             own,
             unix_path: self.unix_path.get().filter(|_| peer == UNIX_ADDRESS).cloned(),

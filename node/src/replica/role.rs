@@ -149,7 +149,7 @@ fn unblock_clients<E: Env>(shared: &Shared<E>) {
         }
     }
     for waiter in shared.clients.shared_waits.all() {
-        shared.claim_shared_wait(waiter.session, ClientMessage::Demoted);
+        shared.give_back_shared_wait(waiter.session);
     }
 }
 

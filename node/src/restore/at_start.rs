@@ -1,9 +1,10 @@
 //! `restore-from` at a single server that has no data files, or older ones than its own backup. The result becomes its snapshot, which it then loads as any other.
 
+use super::fetch::fetch_after;
 use super::newer;
 use super::scratch::Scratch;
 use super::{
-    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, drop_later_owners, fetch, leaves_it_to_regions,
+    Expiry, Fetched, PENDING_FILE, Place, Wish, aside, drop_later_owners, leaves_it_to_regions,
     shown_progress, wait_after,
 };
 use crate::backup::bases::Temporary;
@@ -13,7 +14,7 @@ use crate::env::Env;
 use crate::persist::{PersistInbox, PersistRequest};
 use crate::shared::Shared;
 use backup::moment::Moment;
-use backup::name::SINGLE;
+use backup::name::{SINGLE, Term};
 use backup::plan::Backup;
 use backup::{Error, Result, Stamp, moment};
 use regions::Registry;
@@ -102,10 +103,11 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
     }
     let place = wish.open(shared).await?;
     let mut backup = place.survey().await?;
+    let mut after = None;
     if wish.is_own_place() {
         let (id, owners) = (Identity::default().id(shared).await?, place.owners().await?);
         let homes = newer::own_homes(&backup, &owners, id, SINGLE);
-        wish.request.after = homes.iter().rev().find_map(|objects| objects.last_term()).or(Some(BEFORE_ALL));
+        after = homes.iter().rev().find_map(|objects| objects.last_term()).or(Some(BEFORE_ALL));
         if has_files {
             drop_later_owners(&mut backup, &owners, id);
         }
@@ -133,9 +135,9 @@ async fn attempt<E: Env>(shared: &Arc<Shared<E>>, has_files: bool) -> Result<Sta
         return inherit.await.map(|()| Start::Ordinary);
     };
     tracing::info!("restore-from: restoring {} from {}", moment::text(plan.moment), wish.access.place);
-    let parts = fetch(&place, &backup, &plan, &wish.request, &shown_progress(shared)).await?;
+    let parts = fetch_after(&place, &backup, &plan, &wish.request, after, &shown_progress(shared)).await?;
     let (keys, expired) = parts.iter().fold((0, 0), |sums, part| (sums.0 + part.keys, sums.1 + part.expired));
-    let file = merged(env, parts, &wish).await?;
+    let file = merged(env, parts, &wish, after).await?;
     inherit.await?;
     if is_repeated && let Moment::At(at) = wish.moment {
         owner::write(env, RESTORED_FILE, format!("{at} {}", newest_moment(&backup))).await?;
@@ -177,7 +179,12 @@ fn newest_moment(backup: &Backup) -> Stamp {
 }
 
 /// One file of the shards of a cluster.
-async fn merged<E: Env>(env: &E, mut parts: Vec<Fetched>, wish: &Wish) -> Result<Temporary> {
+async fn merged<E: Env>(
+    env: &E,
+    mut parts: Vec<Fetched>,
+    wish: &Wish,
+    after: Option<Term>,
+) -> Result<Temporary> {
     if parts.len() == 1 {
         return Ok(parts.remove(0).file);
     }
@@ -187,7 +194,7 @@ async fn merged<E: Env>(env: &E, mut parts: Vec<Fetched>, wish: &Wish) -> Result
         scratch.add_file(&part.file, part.bytes).await?;
     }
     let file = Temporary { disk: env.disk(), path: format!("{}all.rdb.part", wish.request.prefix) };
-    scratch.save(&file, wish.request.after).await.map(|_| file)
+    scratch.save(&file, after).await.map(|_| file)
 }
 
 /// The data are loaded. A server that saves nothing must not find them again at its next start, when the place has newer ones.

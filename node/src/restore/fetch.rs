@@ -28,8 +28,6 @@ pub struct Request {
     pub prefix: String,
     /// `None`: all.
     pub slots: Option<Vec<SlotRange>>,
-    /// B12: the files say that they are newer than all of this term.
-    pub after: Option<Term>,
 }
 
 /// One part. Its file is removed when this is dropped.
@@ -51,6 +49,18 @@ pub async fn fetch<E: Env>(
     backup: &Backup,
     plan: &Plan,
     request: &Request,
+    progress: &Progress,
+) -> Result<Vec<Fetched>> {
+    fetch_after(place, backup, plan, request, None, progress).await
+}
+
+/// B12: the files say that they are newer than all of the term `after`.
+pub(super) async fn fetch_after<E: Env>(
+    place: &Place<E>,
+    backup: &Backup,
+    plan: &Plan,
+    request: &Request,
+    after: Option<Term>,
     progress: &Progress,
 ) -> Result<Vec<Fetched>> {
     let is_wanted = membership(request.slots.as_deref().unwrap_or(&SlotRange::compact(Slot::all())));
@@ -94,7 +104,7 @@ pub async fn fetch<E: Env>(
         let (moment, engine) = (part.replay.until, &scratch.shared.engine);
         let expired = expiry::settle(&scratch, request.expiry, moment as i64);
         let file = Temporary { disk: place.env.disk(), path: format!("{}{number}.rdb.part", request.prefix) };
-        let (keys, bytes) = scratch.save(&file, request.after).await?;
+        let (keys, bytes) = scratch.save(&file, after).await?;
         let libraries =
             engine.scripts.libraries.set().libraries.values().map(|library| library.text.to_vec()).collect();
         let (databases, definitions) = (engine.keyspace.databases(), engine.search.defined());

@@ -55,7 +55,7 @@ impl Wish {
         let flash =
             flash.map(|folder| Flash { folder: folder.into(), maxmemory: config.get("maxmemory").into() });
         let expiry = if config.get("restore-expiry") == "shift" { Expiry::Shift } else { Expiry::Keep };
-        let request = Request { expiry, flash, prefix: TEMPORARY_PREFIX.into(), slots: None, after: None };
+        let request = Request { expiry, flash, prefix: TEMPORARY_PREFIX.into(), slots: None };
         let moment = Moment::parse(config.get("restore-at")).expect("checked when it was set");
         Some(Wish { access, moment, request, backup: Settings::of(&config) })
     }

@@ -115,7 +115,7 @@ async fn act(place: &Place<Real>, backup: &Backup, request: &Json) -> Result<Jso
                 place,
                 backup,
                 &plan,
-                &Request { expiry, flash, prefix: "shard-".into(), slots: None, after: None },
+                &Request { expiry, flash, prefix: "shard-".into(), slots: None },
                 &progress,
             )
             .await?;

@@ -7,7 +7,7 @@ use super::leaving::Leaving;
 use super::link::Link;
 use super::pages::{Next, Page};
 use super::pipeline::Pipeline;
-use crate::client::inbox::Past;
+use crate::client::inbox::{Past, SentWrites};
 use crate::env::Env;
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
@@ -430,7 +430,7 @@ impl<E: Env> Routed<E> {
     }
     /// F15: lets a WAIT that runs here cover what the client has sent over links, as a transaction after WATCH always is.
     #[inline]
-    pub fn cover_sent_writes(
+    pub(crate) fn cover_sent_writes(
         &self,
         view: &ClusterView,
         session: &RefCell<Session>,
@@ -445,7 +445,7 @@ impl<E: Env> Routed<E> {
         }
     }
     /// F15: whether the only primary, which is this node, can answer WAIT. It cannot for a write that an earlier one has not confirmed.
-    pub fn can_wait_here(&self, view: &ClusterView, written: u64) -> bool {
+    pub(crate) fn can_wait_here(&self, view: &ClusterView, written: u64) -> bool {
         self.note_written_here(view, written);
         let own = (view.myself, view.me().config_epoch);
         self.written.borrow().iter().all(|write| write.1 == ANY_TERM || *write == own)
@@ -521,7 +521,7 @@ impl<E: Env> Routed<E> {
         }
     }
     /// Whether a primary was replaced before it had confirmed the client's writes.
-    pub fn has_write_in_doubt(&self, view: &ClusterView) -> bool {
+    pub(crate) fn has_write_in_doubt(&self, view: &ClusterView) -> bool {
         let is_same = |(id, term): &(NodeId, Epoch)| {
             *term == ANY_TERM
                 || view.node(id).is_some_and(|node| node.role == Role::Primary && node.config_epoch == *term)
@@ -542,19 +542,19 @@ impl<E: Env> Routed<E> {
         Some(written.iter().map(|(id, _)| *id).collect())
     }
     /// The client has been told that a write is in doubt. Its next write begins anew.
-    pub fn fail_wait(&self) {
+    pub(crate) fn fail_wait(&self) {
         self.last_wait.set(LastWait::Failed);
     }
     pub(super) fn has_waited_in_vain(&self) -> bool {
         self.last_wait.get() == LastWait::Failed
     }
     /// A WAIT runs alone, so the next reply is its own.
-    pub fn begin_wait(&self) {
+    pub(crate) fn begin_wait(&self) {
         self.last_wait.set(LastWait::UnderWay);
     }
     /// Takes note of a reply if it is that of a WAIT, and says whether it is. The number of replicas comes last, also for WAITAOF.
     #[inline]
-    pub fn end_wait(&self, reply: &[u8]) -> bool {
+    pub(crate) fn end_wait(&self, reply: &[u8]) -> bool {
         if self.last_wait.get() != LastWait::UnderWay {
             return false;
         }
@@ -581,15 +581,18 @@ impl<E: Env> Routed<E> {
         Past {
             written: self.written.borrow().clone(),
             written_here: self.written_here.get(),
-            has_sent_write: self.has_sent_write.get(),
-            written_slots: self.written_slots.get(),
             has_used_keys: self.has_used_keys.get(),
             reads_at_primary: self.reads_at_primary(),
         }
     }
+    pub(crate) fn sent_writes(&self) -> SentWrites {
+        SentWrites { has_sent_write: self.has_sent_write.get(), written_slots: self.written_slots.get() }
+    }
+    pub(crate) fn set_sent_writes(&self, writes: SentWrites) {
+        self.has_sent_write.set(writes.has_sent_write);
+        self.written_slots.set(writes.written_slots);
+    }
     pub fn go_on_from(&self, past: Past) {
-        self.has_sent_write.set(past.has_sent_write);
-        self.written_slots.set(past.written_slots);
         self.written.replace(past.written);
         self.written_here.set(past.written_here);
         self.has_used_keys.set(past.has_used_keys);

@@ -10,7 +10,7 @@ pub mod tallies;
 
 pub use held_replies::{Released, reply_condition};
 
-use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
+use crate::client::inbox::{ClientMessage, InboxEntry, WorkerInbox, WorkerMessage};
 use crate::client::message::Message;
 use crate::client::pubsub::PubSub;
 use crate::client::registry::{Client, Clients};
@@ -376,7 +376,7 @@ impl<E: Env> Shared<E> {
     pub(crate) fn barrier(&self) -> impl Future<Output = ()> + use<E> {
         let (token, mut dropped) = tokio::sync::mpsc::channel(1);
         for inbox in self.inboxes.iter() {
-            inbox.post(WorkerMessage::Barrier(token.clone()));
+            inbox.post_entry(InboxEntry::Barrier(token.clone()));
         }
         async move { _ = dropped.recv().await }
     }
@@ -385,6 +385,10 @@ impl<E: Env> Shared<E> {
         if let Some(worker) = self.clients.shared_waits.claim(id) {
             self.inboxes[worker].post(WorkerMessage::Client(id, note));
         }
+    }
+    /// Ends such a wait without a reply. The router sends its command again.
+    pub(crate) fn give_back_shared_wait(&self, id: u64) {
+        self.claim_shared_wait(id, ClientMessage::Demoted);
     }
     /// Posts a message for some clients, once to each of their workers. Returns how many clients they are.
     fn push_to_all<'a>(&self, clients: impl Iterator<Item = &'a Client>, message: Message) -> usize {

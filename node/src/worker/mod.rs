@@ -41,7 +41,7 @@ use crate::env::task::spawn_local;
 use crate::shared::batch_state::CachedState;
 pub use poll_delay::LastSeen;
 
-use crate::client::inbox::{ClientMessage, WorkerInbox, WorkerMessage};
+use crate::client::inbox::{ClientMessage, InboxEntry, WorkerInbox, WorkerMessage};
 use crate::client::registry::{Client, Door};
 use crate::env::Env;
 use crate::memory::lazy_free::Freeing;
@@ -128,7 +128,7 @@ pub struct Worker<E: Env> {
     /// Room for the messages that are gathered from the inbox.
     pushes: Cell<pushes::Gathered>,
     /// Messages that a batch has taken from the inbox, and left for its end. The box keeps the worker `Unpin`.
-    set_aside: Box<RefCell<VecDeque<WorkerMessage<E::Socket>>>>,
+    set_aside: Box<RefCell<VecDeque<InboxEntry<E::Socket>>>>,
     /// Values that connections wait for.
     trips: RefCell<cold_values::Trips>,
     /// When the parked ones run their commands again.
@@ -423,8 +423,16 @@ impl<E: Env> Worker<E> {
     fn process_inbox(self: &Rc<Self>) {
         let (mut pushes, mut set_aside) = (self.pushes.take(), self.set_aside.take());
         while !self.is_stopped.get()
-            && let Some(message) = set_aside.pop_front().or_else(|| self.inbox.take())
+            && let Some(entry) = set_aside.pop_front().or_else(|| self.inbox.take_entry())
         {
+            let message = match entry {
+                InboxEntry::Message(message) => message,
+                InboxEntry::Barrier(token) => {
+                    self.send_pushes(&mut pushes);
+                    self.pass_barrier(&token);
+                    continue;
+                }
+            };
             if !matches!(message, WorkerMessage::Cron) {
                 self.inbox.set_wants_cron(true);
             }
@@ -445,6 +453,16 @@ impl<E: Env> Worker<E> {
         self.pushes.set(pushes);
     }
 
+    /// Clients whose waits at other nodes are ending keep the token until they have ended.
+    fn pass_barrier(&self, token: &tokio::sync::mpsc::Sender<()>) {
+        self.inbox.set_wants_cron(true);
+        for routed in self.connections.borrow().values().filter_map(|connection| connection.routing()) {
+            if routed.unblocked.get().is_some() {
+                routed.barriers.borrow_mut().push(token.clone());
+            }
+        }
+    }
+
     fn open(self: &Rc<Self>, message: WorkerMessage<E::Socket>) {
         match message {
             WorkerMessage::Socket(socket, peer, own, door) => self.accept(socket, (peer, own), door),
@@ -462,14 +480,6 @@ impl<E: Env> Worker<E> {
             WorkerMessage::ValuesUsed(client, trip) => self.end_trip(client, trip),
             WorkerMessage::FlashFull(bytes, answer) => _ = answer.send(self.evict_from_flash(bytes)),
             WorkerMessage::UsersChanged => self.recheck_waiting(),
-            WorkerMessage::Barrier(token) => {
-                for routed in self.connections.borrow().values().filter_map(|connection| connection.routing())
-                {
-                    if routed.unblocked.get().is_some() {
-                        routed.barriers.borrow_mut().push(token.clone());
-                    }
-                }
-            }
             WorkerMessage::Garbage(garbage) => self.freeing.borrow_mut().take(garbage),
             WorkerMessage::Cron => {
                 self.inbox.cron_begins();
@@ -490,11 +500,6 @@ impl<E: Env> Worker<E> {
         match note {
             ClientMessage::Reply { bytes, written } => self.answer(connection, bytes, written),
             ClientMessage::Retry => self.run_again(connection),
-            ClientMessage::Resubmit => {
-                if let Some(waiter) = connection.waiter() {
-                    self.resubmit(connection, &waiter);
-                }
-            }
             ClientMessage::Push(message) => self.push_to(connection, [&message].into_iter(), &mut Vec::new()),
             ClientMessage::Kill { is_soft } => {
                 if is_soft && connection.client.waits_away.load(Ordering::Relaxed) {

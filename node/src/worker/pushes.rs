@@ -6,7 +6,7 @@
 
 use super::Worker;
 use super::connection::{Connection, Phase};
-use crate::client::inbox::{ClientMessage, WorkerMessage};
+use crate::client::inbox::{ClientMessage, InboxEntry, WorkerMessage};
 use crate::client::message::Message;
 use crate::env::Env;
 use engine::Session;
@@ -85,13 +85,15 @@ impl<E: Env> Worker<E> {
             }
             false
         };
-        for mut message in std::iter::from_fn(|| self.inbox.take()).take(count) {
-            match &mut message {
-                WorkerMessage::Client(id, ClientMessage::Push(push)) if !is_left(push, *id) => continue,
-                WorkerMessage::Push(push, ids) => ids.retain(|id| is_left(push, *id)),
-                _ => {}
+        for mut entry in std::iter::from_fn(|| self.inbox.take_entry()).take(count) {
+            if let InboxEntry::Message(message) = &mut entry {
+                match message {
+                    WorkerMessage::Client(id, ClientMessage::Push(push)) if !is_left(push, *id) => continue,
+                    WorkerMessage::Push(push, ids) => ids.retain(|id| is_left(push, *id)),
+                    _ => {}
+                }
             }
-            self.set_aside.borrow_mut().push_back(message);
+            self.set_aside.borrow_mut().push_back(entry);
         }
         own
     }

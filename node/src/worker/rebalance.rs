@@ -150,6 +150,9 @@ impl<E: Env> Worker<E> {
         self.detach(&connection);
         let Some(connection) = Rc::into_inner(connection) else { unreachable!("nobody else has it") };
         let past = connection.routed.as_ref().map(|routed| routed.past());
+        if let Some(routed) = connection.routed.as_ref() {
+            *lock(&connection.client.moving_writes) = routed.sent_writes();
+        }
         let subscriptions = connection.subscriptions.take();
         let (client, session, stream) = connection.into_parts();
         *lock(&client.moving_subscriptions) = session.is_subscribed().then(|| Box::new(subscriptions));
@@ -182,7 +185,12 @@ impl<E: Env> Worker<E> {
                     connection.sync.replace(Some(request));
                     connection.set_phase(Phase::Waiting);
                 }
-                past.into_iter().for_each(|past| connection.routed().go_on_from(past));
+                if let Some(past) = past {
+                    connection.routed().go_on_from(past);
+                    connection
+                        .routed()
+                        .set_sent_writes(std::mem::take(&mut lock(&connection.client.moving_writes)));
+                }
                 if connection.client.is_killed() {
                     connection.close(false);
                 }

@@ -89,7 +89,7 @@ impl<E: Env> Worker<E> {
     /// The waiter's queues cannot be served by another: the command runs again here.
     pub(super) fn run_again(&self, connection: &Rc<Connection<E>>) {
         let Some(waiter) = connection.waiter() else { return };
-        if waiter.claim() {
+        if waiter.claim() || connection.client.is_retry_claimed.swap(false, Ordering::Relaxed) {
             self.resubmit(connection, &waiter);
         }
     }

@@ -72,7 +72,7 @@ fn the_server_and_the_tool_have_one_list() {
     let table = crate::commands::table();
     let declared = table.specs().iter().filter(|spec| spec.command.is_secret.is_some());
     let names = std::collections::BTreeSet::from_iter(declared.map(|spec| spec.full_name.as_str()));
-    assert_eq!(names, proto::secrets::RULES.iter().map(|(name, _)| *name).collect());
+    assert_eq!(names, proto::secrets::rules().map(|(name, _)| *name).collect());
     for directive in DIRECTIVES.iter().filter(|directive| directive.kind.is_secret()) {
         for name in [directive.name].into_iter().chain(directive.alias) {
             assert!(proto::secrets::is_in(&[b"config", b"set", name.as_bytes(), b"x"]), "{name}");

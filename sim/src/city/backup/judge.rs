@@ -148,8 +148,7 @@ pub(super) fn number(keys: &Keys, key: &str) -> Option<i64> {
 }
 
 pub(super) async fn restore(place: &Place<SimEnv>, backup: &Backup, at: Stamp) -> Result<Keys, String> {
-    let request =
-        Request { expiry: Expiry::Keep, flash: None, prefix: String::new(), slots: None, after: None };
+    let request = Request { expiry: Expiry::Keep, flash: None, prefix: String::new(), slots: None };
     let fetched = async {
         fetch(place, backup, &backup.plan(Moment::At(at), false)?, &request, &Progress::new(|_, _| {})).await
     };
