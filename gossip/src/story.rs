@@ -450,17 +450,17 @@ fn a_primary_that_ends_waits_for_no_heir_when_all_nodes_end() {
 fn c8_only_its_primary_can_tell_a_successor_that_it_has_all_writes() {
     let failover = Command::Failover(FailoverMode::Default);
     for (asking, command, is_heard) in
-        [(1, Command::ShutDown, true), (4, failover.clone(), true), (4, failover, false)]
+        [(0, Command::ShutDown, true), (1, failover.clone(), true), (1, failover, false)]
     {
-        let mut world = World::created(3, 3);
-        let term = world.topo(0).shard_of(world.id(1)).unwrap().epoch;
+        let mut world = World::created(1, 2);
+        let term = world.topo(0).shard_of(world.id(0)).unwrap().epoch;
         if !is_heard {
-            world.kill(1);
+            world.kill(0);
         }
         world.step(asking, Event::Command { token: 900, command });
         world.run(5000);
-        assert!(world.serves(4));
-        assert_eq!(world.core(4).has_all_writes_of(term), is_heard);
+        assert!(world.serves(1) || world.serves(2));
+        assert_eq!([1, 2].map(|i| world.core(i).has_all_writes_of(term)), [is_heard, false]);
     }
 }
 
