@@ -5,7 +5,7 @@ use super::feed::ChangeFeed;
 use super::state::{Catalogue, Feeds};
 use crate::Unit;
 use crate::slot_state::piece;
-use changes::{Entry, Piece, Section};
+use changes::{Entry, Group, Piece, Section};
 use proto::Slot;
 use std::ops::Range;
 
@@ -93,8 +93,15 @@ impl Pending {
                 }
                 group.write(groups);
                 if items.iter().any(|item| item.entry.is_none()) || waiting + groups.len() > share {
-                    feed.tally.count_loss(&feed.tally.lost, group.count, now_ms);
                     groups.clear();
+                    // No other slot would learn of its loss, so the gap for all slots stays.
+                    let has_stream_gap = group.numbered().any(|(_, entry)| entry == Entry::STREAM_GAP);
+                    if has_stream_gap {
+                        let mut gap = Vec::new();
+                        Entry::STREAM_GAP.write(&mut gap);
+                        Group { count: 1, entries: &gap, ..group }.write(groups);
+                    }
+                    feed.tally.count_loss(&feed.tally.lost, group.count - u64::from(has_stream_gap), now_ms);
                 }
                 let section = Section { slot, delivered: outbox.delivered(), last: group.last(), groups };
                 outbox.add(&section);

@@ -511,6 +511,16 @@ fn an_interruption_gives_one_gap_with_a_write_or_without() {
 }
 
 #[test]
+fn a_full_buffer_drops_no_gap_for_all_slots() {
+    let mut node = Node::new(&[with_values("feed", 20)], 1000);
+    node.shard.primary.interrupt();
+    assert_eq!(
+        node.told(&format!("MULTI; {}EXEC; INCR a", "INCR a; ".repeat(100))),
+        "gap all lost=-1, gap lost=100, incrby a string 101"
+    );
+}
+
+#[test]
 fn a_stream_leaves_a_cache_room_for_its_keys() {
     let mut node = Node::new(&[with_values("feed", 2000)], 1 << 20);
     (node.runner.settings.maxmemory, node.runner.settings.maxmemory_policy) =
