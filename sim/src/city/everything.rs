@@ -193,7 +193,7 @@ impl Plan {
             moves_keys: self.faults.iter().any(|(_, fault)| *fault == Fault::Operate(Operation::MoveKeys)),
             ..alone
         });
-        Some(if self.feed.is_some() { workload.with_feed(self.may_lose_entries()) } else { workload })
+        Some(if self.feed.is_some() { workload.with_feed(self.allowed_gaps()) } else { workload })
     }
 }
 

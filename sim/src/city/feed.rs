@@ -13,8 +13,8 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 use turmoil::Sim;
-use workload::Workload;
-use workload::consumer::FeedEntry;
+use workload::consumer::{AllowedGaps, FeedEntry};
+use workload::{Trouble, Workload};
 
 /// Each has a slot of its own.
 const COUNTERS: u64 = 12;
@@ -61,9 +61,18 @@ impl Plan {
         Plan { feed: Some(feed), clients: self.clients.min(1), routed: 0, has_searches: false, ..self }
     }
 
-    pub(super) fn may_lose_entries(&self) -> bool {
+    /// Each start of a simulated process is a boot of its machine, so without `appendfsync always` a crash counts as a power failure.
+    pub(super) fn allowed_gaps(&self) -> AllowedGaps {
         let is_async = self.durability == Durability::Async;
-        self.feed.is_some_and(|feed| feed.has_small_buffer || is_async && !feed.has_successors)
+        let has = |trouble| self.faults.iter().any(|(_, fault)| fault.trouble() == Some(trouble));
+        AllowedGaps {
+            of_slots: self.feed.is_some_and(|feed| feed.has_small_buffer || is_async && !feed.has_successors),
+            of_streams: match self.durability {
+                Durability::Async => has(Trouble::Crash) || has(Trouble::Cut),
+                Durability::InSync => has(Trouble::Crash),
+                Durability::InSyncFsync => false,
+            },
+        }
     }
 
     pub(super) fn feed_directives(&self) -> Vec<String> {
@@ -91,7 +100,7 @@ pub(super) fn start_clients(
             Ok(())
         });
     }
-    stage.may_lose_counts.set(Some(plan.may_lose_entries()));
+    stage.allowed_gaps.set(Some(plan.allowed_gaps()));
     if plan.feed.is_some_and(|feed| feed.has_slow_group) {
         stage.are_counts_trimmed.set(true);
         let (ips, stage, seed) = (ips.to_vec(), stage.clone(), plan.seed);
@@ -183,14 +192,14 @@ async fn read_slowly(ips: Vec<IpAddr>, stage: &Stage, seed: u64) -> Result<(), S
 
 /// After the run. A last write of each counter brings the gap for what was lost before it.
 pub(super) async fn judge_all(client: &mut Client, stage: &Stage) {
-    let Some(may_lose) = stage.may_lose_counts.get() else { return };
+    let Some(allowed) = stage.allowed_gaps.get() else { return };
     for key in (0..COUNTERS).map(|number| format!("counter:{number}")) {
         let mut verdict = Err(String::new());
         let mut is_written = false;
         for attempt in 0..60 {
             is_written = is_written || ask(client, &["INCR", &key], attempt).await.is_ok();
             tokio::time::sleep(Duration::from_millis(100 + attempt * 20)).await;
-            verdict = judge(client, &key, may_lose, stage.are_counts_trimmed.get(), attempt).await;
+            verdict = judge(client, &key, allowed, stage.are_counts_trimmed.get(), attempt).await;
             if matches!(verdict, Ok(Some(_))) || verdict.as_ref().is_err_and(|why| why.starts_with("entry")) {
                 break;
             }
@@ -214,26 +223,53 @@ async fn ask(client: &mut Client, words: &[&str], pick: u64) -> Result<Value, St
 async fn judge(
     client: &mut Client,
     key: &str,
-    may_lose: bool,
+    allowed: AllowedGaps,
     is_trimmed: bool,
     pick: u64,
 ) -> Result<Option<u64>, String> {
     let slot = Slot::of_key(key.as_bytes()).number();
     let value = ask(client, &["GET", key], pick).await?.as_text().and_then(|text| text.parse().ok());
     let stream = ask(client, &["XRANGE", &format!("counts:{}", slot % PARTS), "-", "+"], pick).await?;
-    // `None`: a gap of unknown size came last, or the first entries are trimmed.
-    let (mut last, mut count) = ((!is_trimmed).then_some(0), 0);
-    for entry in FeedEntry::all_of(&stream).iter().filter(|entry| entry.number("slot") == Some(slot.into())) {
-        let (id, number, shown) = (&entry.id, entry.number("n"), entry.number("value"));
-        last = match entry.number("lost") {
-            Some(lost) if !may_lose => return Err(format!("entry {id} is a gap of {lost}")),
-            Some(lost) => last.filter(|_| lost >= 0).map(|last| last + lost),
-            None if number == shown && last.is_none_or(|last| number == Some(last + 1)) => number,
-            None => {
-                return Err(format!("entry {id} has n {number:?} and the value {shown:?}, behind {last:?}"));
-            }
-        };
-        count += 1;
+    let mut counter = Counter { last: (!is_trimmed).then_some((0, 0)), ..Counter::default() };
+    for entry in FeedEntry::all_of(&stream).iter().filter(|entry| entry.text("group").is_empty()) {
+        match entry.number("slot") {
+            Some(-1) if allowed.of_streams => counter.stream_gaps += 1,
+            Some(-1) => return Err(format!("entry {} is a gap for all slots", entry.id)),
+            own if own == Some(slot.into()) => counter.take(entry, allowed)?,
+            _ => {}
+        }
     }
-    Ok((count > 0 && (last.is_none() || last == value)).then_some(count))
+    let is_complete = counter.last.is_none_or(|(_, last)| Some(last) == value);
+    Ok((counter.entries > 0 && is_complete).then_some(counter.entries))
+}
+
+/// What a stream has shown of one counter.
+#[derive(Default)]
+struct Counter {
+    /// The number and the value of its last entry. `None`: a gap of unknown size came last, or the first entries are trimmed.
+    last: Option<(i64, i64)>,
+    /// Gaps for all slots since that entry. Each may have taken a number of the counter's slot.
+    stream_gaps: i64,
+    entries: u64,
+}
+
+impl Counter {
+    fn take(&mut self, entry: &FeedEntry, allowed: AllowedGaps) -> Result<(), String> {
+        let (id, last) = (&entry.id, self.last);
+        self.entries += 1;
+        if let Some(lost) = entry.number("lost") {
+            self.last = last.filter(|_| lost >= 0).map(|(number, value)| (number + lost, value + lost));
+            return if allowed.of_slots { Ok(()) } else { Err(format!("entry {id} is a gap of {lost}")) };
+        }
+        self.last = entry.number("n").zip(entry.number("value"));
+        let skipped = 0..=std::mem::take(&mut self.stream_gaps);
+        let follows = |(number, value): (i64, i64)| match last {
+            Some(last) => value == last.1 + 1 && skipped.contains(&(number - last.0 - 1)),
+            None => number == value || allowed.of_streams && number > value,
+        };
+        if self.last.is_some_and(follows) {
+            return Ok(());
+        }
+        Err(format!("entry {id} has the number and the value {:?}, behind {last:?}", self.last))
+    }
 }

@@ -74,8 +74,8 @@ pub(super) struct Stage {
     pub coverage: RefCell<Coverage>,
     pub has_flash: bool,
     pub has_series: bool,
-    /// Whether the counters may lose entries. `None`: there are none.
-    pub may_lose_counts: Cell<Option<bool>>,
+    /// In the streams of the counters. `None`: there are no counters.
+    pub allowed_gaps: Cell<Option<workload::consumer::AllowedGaps>>,
     /// Their streams have a small `maxlen`.
     pub are_counts_trimmed: Cell<bool>,
     pub is_formed: Cell<bool>,

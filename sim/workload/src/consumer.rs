@@ -65,10 +65,20 @@ impl FeedEntry {
     }
 }
 
+/// The gaps that the manual allows in a run.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct AllowedGaps {
+    /// Entries may be missing: replication is asynchronous, or the buffer is small.
+    pub of_slots: bool,
+    /// A primary may be unable to tell whether it lacks writes. Its gap excuses no loss by itself.
+    pub of_streams: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Consumer {
-    /// Replication is asynchronous, or the buffer is small.
-    may_lose: bool,
+    allowed: AllowedGaps,
+    /// By stream: gaps for all slots whose number no slot has skipped yet.
+    stream_gaps: [i64; STREAMS.len()],
     slots: BTreeMap<Slot, SlotCopy>,
     /// A flush has deleted the streams, with entries that were not read.
     was_flushed: bool,
@@ -89,15 +99,21 @@ struct SlotCopy {
 }
 
 impl Consumer {
-    pub fn new(may_lose: bool) -> Consumer {
-        Consumer { may_lose, ..Consumer::default() }
+    pub fn new(allowed: AllowedGaps) -> Consumer {
+        Consumer { allowed, ..Consumer::default() }
     }
 
     /// `is_async`: a failover may take entries out of a stream, and add them again.
     fn take(&mut self, entry: FeedEntry, part: usize, is_async: bool) -> Result<(), String> {
-        if entry.number("slot") == Some(-1) && is_async {
-            for slot in Slot::all().skip(part).step_by(STREAMS.len()) {
-                self.slots.insert(slot, SlotCopy { has_lost: true, ..SlotCopy::default() });
+        if entry.number("slot") == Some(-1) {
+            if is_async {
+                for slot in Slot::all().skip(part).step_by(STREAMS.len()) {
+                    self.slots.insert(slot, SlotCopy { has_lost: true, ..SlotCopy::default() });
+                }
+            } else if self.allowed.of_streams {
+                self.stream_gaps[part] += 1;
+            } else {
+                return Err(format!("entry {} is a gap for all slots", entry.id));
             }
             return Ok(());
         }
@@ -111,15 +127,19 @@ impl Consumer {
         let (copy, event, number) =
             (self.slots.entry(slot).or_insert_with(new), entry.text("event"), entry.number("n"));
         if let Some((last, number)) = copy.number.zip(number).filter(|(last, number)| *number != last + 1) {
-            if !is_async || number > last {
+            let skipped = number - last - 1;
+            if (1..=self.stream_gaps[part]).contains(&skipped) {
+                self.stream_gaps[part] -= skipped;
+            } else if is_async && number <= last {
+                *copy = SlotCopy { has_lost: true, ..SlotCopy::default() };
+            } else {
                 return Err(format!("in slot {slot} entry {number} follows {last} without a gap"));
             }
-            *copy = SlotCopy { has_lost: true, ..SlotCopy::default() };
         }
         copy.number = number;
         let key = entry.fields.get(&b"key"[..]).cloned().unwrap_or_default();
         match &*event {
-            "gap" if !self.may_lose => {
+            "gap" if !self.allowed.of_slots => {
                 return Err(format!("slot {slot} has a gap of {}", entry.text("lost")));
             }
             "gap" | "flush" => (copy.keys, copy.has_lost) = (BTreeMap::new(), event == "gap"),

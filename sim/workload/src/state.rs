@@ -1,6 +1,6 @@
 //! What the clients, the operator and the checks of one run share.
 
-use crate::consumer::Consumer;
+use crate::consumer::{AllowedGaps, Consumer};
 use crate::link::{Connect, eventually};
 use crate::model::Model;
 use crate::rounds::Story;
@@ -136,9 +136,9 @@ impl Workload {
         Workload { others, ..self }
     }
 
-    /// The same for servers with [`crate::consumer::FEED`]. `may_lose`: the feed may have gaps.
-    pub fn with_feed(self, may_lose: bool) -> Workload {
-        Workload { consumer: Some(Consumer::new(may_lose).into()), ..self }
+    /// The same for servers with [`crate::consumer::FEED`].
+    pub fn with_feed(self, allowed: AllowedGaps) -> Workload {
+        Workload { consumer: Some(Consumer::new(allowed).into()), ..self }
     }
     /// Keys that the checks have compared with their last entry in the feed.
     pub fn compared_entries(&self) -> u64 {
