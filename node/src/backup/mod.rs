@@ -69,7 +69,7 @@ async fn serve<E: Env>(shared: &Arc<Shared<E>>, place: &str, identity: &mut Iden
                 state.has_stepped_back.store(false, Ordering::Relaxed);
                 state.report().wait(phase);
                 if phase == Phase::Following {
-                    state.report().watch_primary(state.clock.read(shared.env.now()), settings.interval);
+                    state.report().watch_primary(shared.env.now().mono, settings.interval);
                     identity.follow(shared).await;
                 }
             }

@@ -5,7 +5,7 @@ use backup::clock::{AHEAD_MS_MAX, SteadyClock};
 use backup::mark::{Mark, Saved};
 use backup::name::Term;
 use backup::own_terms::OwnTerms;
-use proto::{Now, Offset, lock};
+use proto::{Mono, Now, Offset, lock};
 use replication::feed::{Feed, Keep, Reader, Wake};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -92,6 +92,8 @@ pub struct Report {
     pub phase: Phase,
     /// The newest moment that this shard can be restored to.
     pub restorable: Option<Stamp>,
+    /// At a replica: that moment, and since when it has stood still.
+    heard: Option<(Stamp, Mono)>,
     /// As a replica it has all that the store lacks.
     may_take_over: bool,
     /// Whether this replica could read the newest base, and write. `None`: it has not tried yet.
@@ -146,9 +148,11 @@ impl Report {
         matches!(self.phase, Phase::Following | Phase::Starting | Phase::Sending)
     }
 
-    /// A replica hears of each object, so silence means that its primary sends none.
-    pub fn watch_primary(&mut self, now: Stamp, interval: Duration) {
-        if self.restorable.is_some() && Duration::from_millis(self.lag_ms(now)) > SILENCE + 2 * interval {
+    /// A replica hears of each object, so silence means that its primary sends none. The lag would count the skew of their clocks too.
+    pub fn watch_primary(&mut self, now: Mono, interval: Duration) {
+        let Some(restorable) = self.restorable else { return };
+        self.heard.take_if(|(moment, _)| *moment != restorable);
+        if now.since(self.heard.get_or_insert((restorable, now)).1) > SILENCE + 2 * interval {
             self.last_error = "The primary of this replica does not send its backup".into();
             self.troubles.insert("primary", self.last_error.clone());
         }
@@ -341,5 +345,20 @@ impl Kept {
     pub fn advance(&mut self, offset: u64) {
         self.reader.advance(Offset(offset));
         while self.notes.pop_front_if(|(end, _)| *end <= offset).is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_blames_its_primary_for_silence_and_not_for_its_clock() {
+        let mut report = Report::default();
+        for (moment, now_ms, is_blamed) in [(1, 100_000, false), (2, 140_000, false), (2, 180_000, true)] {
+            report.restorable = Some(moment);
+            report.watch_primary(Mono::from_ms(now_ms), Duration::from_secs(1));
+            assert_eq!(report.troubles.contains_key("primary"), is_blamed);
+        }
     }
 }
