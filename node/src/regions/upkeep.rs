@@ -149,6 +149,8 @@ impl<E: Env> Upkeep<E> {
         }
         if self.was_replica.replace(is_replica) != Some(is_replica) {
             let _turn = shared.regions.turn.lock().await;
+            // A promotion during the last look has started links, which would go on without their state.
+            self.links.clear();
             shared.regions.forget_peers();
             file::keep(shared, shared.regions.data.registry().as_deref().filter(|_| !is_replica)).await;
         }
