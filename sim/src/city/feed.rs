@@ -231,6 +231,10 @@ async fn judge(
     let value = ask(client, &["GET", key], pick).await?.as_text().and_then(|text| text.parse().ok());
     let stream = ask(client, &["XRANGE", &format!("counts:{}", slot % PARTS), "-", "+"], pick).await?;
     let mut counter = Counter { last: (!is_trimmed).then_some((0, 0)), ..Counter::default() };
+    if is_trimmed && allowed.of_streams {
+        // The gaps for all slots may be among the trimmed entries.
+        counter.ahead_max = i64::MAX;
+    }
     for entry in FeedEntry::all_of(&stream).iter().filter(|entry| entry.text("group").is_empty()) {
         match entry.number("slot") {
             Some(-1) if allowed.of_streams => counter.stream_gaps += 1,
@@ -250,6 +254,8 @@ struct Counter {
     last: Option<(i64, i64)>,
     /// Gaps for all slots since that entry. Each may have taken a number of the counter's slot.
     stream_gaps: i64,
+    /// How far all such gaps can have put the numbers ahead of the values.
+    ahead_max: i64,
     entries: u64,
 }
 
@@ -263,9 +269,10 @@ impl Counter {
         }
         self.last = entry.number("n").zip(entry.number("value"));
         let skipped = 0..=std::mem::take(&mut self.stream_gaps);
+        self.ahead_max = self.ahead_max.saturating_add(*skipped.end());
         let follows = |(number, value): (i64, i64)| match last {
             Some(last) => value == last.1 + 1 && skipped.contains(&(number - last.0 - 1)),
-            None => number == value || allowed.of_streams && number > value,
+            None => (0..=self.ahead_max).contains(&(number - value)),
         };
         if self.last.is_some_and(follows) {
             return Ok(());
