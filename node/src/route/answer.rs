@@ -565,7 +565,7 @@ impl<E: Env> Routed<E> {
         }
         true
     }
-    fn forget_terms(&self) {
+    pub(super) fn forget_terms(&self) {
         self.last_wait.set(LastWait::None);
         self.written_slots.set(0);
         self.written.borrow_mut().iter_mut().for_each(|(_, term)| *term = ANY_TERM);

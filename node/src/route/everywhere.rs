@@ -114,6 +114,7 @@ impl<E: Env> Worker<E> {
             return self.answer_later(answer, &in_doubt);
         };
         if self.shared.env.lacks_rule("F15") {
+            routed.forget_terms();
             routed.written.take();
         }
         if nodes.is_empty() {
