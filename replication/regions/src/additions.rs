@@ -14,7 +14,7 @@ use crate::receive::Merge;
 use crate::{Kind, Region, Stamp, Write};
 
 /// No type has this number. The name of such an item is what was added.
-const ADDITIONS: Kind = Kind::Collection(127);
+pub(crate) const ADDITIONS: Kind = Kind::Collection(127);
 
 impl Write<'_> {
     /// The last write of a whole value has only added this to it. [`crate::Values::with_only`] knows the form.

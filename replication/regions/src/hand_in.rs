@@ -3,9 +3,9 @@
 //! The other region *adopts* them: they become changes of its own. So positions stay true, and all regions get them in the usual way.
 
 use crate::address::{Address, OwnedAddress, Part};
-use crate::item::{Counter, Item, Total, Version};
+use crate::item::{Counter, Item, Version};
 use crate::ledger::encode_expiry;
-use crate::region::ByRegion;
+use crate::totals::{Total, Totals};
 use crate::{Amount, Batch, Kind, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
 use proto::WallMs;
 use std::borrow::Cow;
@@ -35,7 +35,8 @@ impl Batches {
     fn push(&mut self, address: Address<'_>, item: Item) {
         if self.bytes >= self.bytes_max {
             let (from, cut, records) = (self.from, self.known, Vec::new());
-            self.list.push(Batch { from, records, cut, report: None, link: 0, parts_before: 0 });
+            let writer = Default::default();
+            self.list.push(Batch { from, writer, records, cut, report: None, link: 0, parts_before: 0 });
             self.bytes = 0;
         }
         self.bytes += RECORD_BYTES + address.key.len() + address.name.len() + item.outside_bytes();
@@ -256,7 +257,7 @@ impl RegionLedger {
     }
 
     /// A key that comes back gets the expiry time that is kept for it here, or none (R13). Other regions may have forgotten more or less.
-    fn send_kept_expiry(&mut self, key: &[u8], stamp: Stamp) {
+    pub(crate) fn send_kept_expiry(&mut self, key: &[u8], stamp: Stamp) {
         let cut = self.cut();
         self.change(Address::expiry(key), |expiry| {
             if expiry.version == Version::default() {
@@ -328,14 +329,14 @@ impl RegionLedger {
                     .filter(|(_, total)| total.last < made)
                     .for_each(|(region, total)| seen.set(region, total));
                 if let Some(other) = &other.counter {
-                    seen.join_by(&other.seen, |total| (total.first, total.last));
+                    seen.join(&other.seen);
                     // No total may stay behind what is seen of it: its region adds to it again once it is filled.
-                    totals.join_by(&other.seen, |total| (total.first, total.last));
+                    totals.join(&other.seen);
                 }
             }
         }
         if let Some(amount) = new_increments(other, &own, batch.from) {
-            own.add(amount, stamp);
+            own.add(amount, stamp, self.progress.writer());
         }
         own.changes.set(stamp.region(), stamp);
         own
@@ -345,6 +346,9 @@ impl RegionLedger {
 impl RegionLedger {
     /// Before this region adds to a counter.
     pub(crate) fn keep_inherited_total(&mut self, address: Address<'_>, item: &Item, me: Region) {
+        if self.progress.writers.is_some() {
+            return;
+        }
         let total = item.counter.as_ref().and_then(|counter| counter.totals.get(me));
         if let Some(total) = total.filter(|total| total.last <= self.progress.inherited()) {
             self.inherited_totals.insert(OwnedAddress::new(address), total);
@@ -376,10 +380,10 @@ impl RegionLedger {
         };
         let inherited = self.inherited_totals.get(&OwnedAddress::new(address)).copied();
         let Some(sum) = added_since(total, [counter.seen.get(me), inherited]) else { return };
-        let mut totals = ByRegion::default();
+        let mut totals = Totals::default();
         // No stamp will do as its first: a lost total may have begun with the same, if the clock has gone back.
         totals.set(me, Total { first: Stamp::default(), sum, ..total });
-        item.counter = Some(Box::new(Counter { totals, seen: ByRegion::default() }));
+        item.counter = Some(Box::new(Counter { totals, seen: Totals::default() }));
     }
 }
 

@@ -2,8 +2,11 @@
 //!
 //! An item shows its written value, plus what regions have added to it and no write or removal has seen.
 
+use crate::lineage::WriterId;
 use crate::region::ByRegion;
-use crate::{Region, Stamp};
+use crate::totals::{Total, Totals};
+use crate::{Kind, Region, Stamp, Values};
+use std::cmp::Ordering;
 
 /// A sum of increments. Whole numbers are kept apart, so that their sums are exact.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -52,26 +55,17 @@ impl Version {
     }
 }
 
-/// What one region has added to an item.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Total {
-    /// Of the first increment. A region begins a new total when it has forgotten the last one.
-    pub first: Stamp,
-    pub last: Stamp,
-    pub sum: Amount,
-}
-
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Counter {
-    pub totals: ByRegion<Total>,
+    pub totals: Totals,
     /// The totals as a write or a removal has seen them.
-    pub seen: ByRegion<Total>,
+    pub seen: Totals,
 }
 
 impl Counter {
-    /// For each region that has added more than was seen: when it did so last, and how much more.
+    /// For each writer that has added more than was seen: when it did so last, and how much more.
     fn unseen(&self) -> impl Iterator<Item = (Stamp, Amount)> {
-        self.totals.iter().filter_map(|(region, total)| match self.seen.get(region) {
+        self.totals.iter().filter_map(|(region, total)| match self.seen.like(region, total) {
             Some(seen) if (seen.first, seen.last) >= (total.first, total.last) => None,
             Some(seen) if seen.first == total.first => Some((total.last, total.sum.minus(seen.sum))),
             _ => Some((total.last, total.sum)),
@@ -91,6 +85,8 @@ pub(crate) struct Item {
     /// The last change in each region.
     pub changes: ByRegion<Stamp>,
     pub counter: Option<Box<Counter>>,
+    /// The change that has made the version, where later changes hide it. Only slots with writers keep it. See [`Item::made_at`].
+    pub origin: Stamp,
 }
 
 impl Item {
@@ -107,7 +103,9 @@ impl Item {
     }
     /// The stamp of its change, if one region has changed it, and neither by increments nor by expiry.
     pub fn only_change(&self) -> Option<Stamp> {
-        self.changes.only().filter(|_| self.counter.is_none() && self.expired.is_none())
+        self.changes
+            .only()
+            .filter(|_| self.counter.is_none() && self.expired.is_none() && self.origin == Stamp::default())
     }
     /// The stamp for which it equals [`Item::written`].
     pub fn only_write(&self) -> Option<Stamp> {
@@ -126,19 +124,20 @@ impl Item {
     }
     /// Whether it has increments that another state lacks.
     pub fn has_added_more_than(&self, other: &Item) -> bool {
-        let last_of = |region| other.counter.as_ref()?.totals.get(region).map(|total| total.last);
-        self.counter
-            .iter()
-            .flat_map(|own| own.totals.iter())
-            .any(|(region, own)| Some(own.last) > last_of(region))
+        let theirs = other.counter.as_ref().map(|counter| &counter.totals);
+        self.counter.as_ref().is_some_and(|own| own.totals.has_more_than(theirs))
     }
     /// Whether a write or a removal has taken increments here that another state still shows.
     pub fn has_seen_more_than(&self, other: &Item) -> bool {
-        let last_of = |region| other.counter.as_ref()?.seen.get(region).map(|total| total.last);
-        self.counter
-            .iter()
-            .flat_map(|own| own.seen.iter())
-            .any(|(region, own)| Some(own.last) > last_of(region))
+        let theirs = other.counter.as_ref().map(|counter| &counter.seen);
+        self.counter.as_ref().is_some_and(|own| own.seen.has_more_than(theirs))
+    }
+    /// What the keyspace is to show of a state that has its written value.
+    pub fn shown(&self, kind: Kind, values: &dyn Values) -> Option<Vec<u8>> {
+        match self.added() {
+            Some(added) => Some(values.sum(kind, self.value.as_deref(), added)),
+            None => self.value.clone(),
+        }
     }
     /// Whether the keyspace shows the written value as it is.
     pub fn is_in_keyspace(&self) -> bool {
@@ -174,6 +173,33 @@ impl Item {
         self.expired = expired;
         self.see_totals(stamp);
     }
+    /// Marks the state as a change of this region, so that it is sent again.
+    pub fn repeat(&mut self, stamp: Stamp) {
+        if self.has_run_out() && self.expired.is_some_and(|own| own.region() == stamp.region()) {
+            self.expired = Some(stamp);
+        }
+        self.origin = self.made_at();
+        self.changes.set(stamp.region(), stamp);
+    }
+    /// Whether its counter has totals of writers.
+    pub fn has_writers(&self) -> bool {
+        let mut totals =
+            self.counter.iter().flat_map(|counter| counter.totals.iter().chain(counter.seen.iter()));
+        totals.any(|(_, total)| total.writer != WriterId::default())
+    }
+    /// The change that has made the version. That of a write is in the version, that of a removal is not.
+    pub fn made_at(&self) -> Stamp {
+        match self.origin {
+            origin if origin != Stamp::default() => origin,
+            _ if self.version.is_removed() => self.changes.greatest(),
+            _ => self.version.stamp,
+        }
+    }
+    /// The last change that has made the version or has added to it. Changes that only send it again do not count.
+    pub fn changed_at(&self) -> Stamp {
+        let totals = self.counter.iter().flat_map(|counter| counter.totals.iter());
+        totals.map(|(_, total)| total.last).fold(self.made_at(), Stamp::max)
+    }
     /// The version with which the sum of all that it has is written (R25). It is right above its changes, so any other write wins.
     pub fn version_of_sum(&self) -> Version {
         match self.changes.greatest() {
@@ -189,13 +215,17 @@ impl Item {
             counter.seen = counter.totals.clone();
         }
         self.changes.set(stamp.region(), stamp);
+        self.origin = Stamp::default();
     }
     /// An increment in this region.
-    pub fn add(&mut self, amount: Amount, stamp: Stamp) {
+    pub fn add(&mut self, amount: Amount, stamp: Stamp, writer: WriterId) {
+        if writer != WriterId::default() && self.version.is_removed() {
+            self.origin = self.made_at();
+        }
         let totals = &mut self.counter.get_or_insert_default().totals;
-        let total = match totals.get(stamp.region()) {
+        let total = match totals.of(stamp.region(), writer) {
             Some(total) => Total { last: stamp, sum: total.sum.plus(amount), ..total },
-            None => Total { first: stamp, last: stamp, sum: amount },
+            None => Total { writer, first: stamp, last: stamp, sum: amount },
         };
         totals.set(stamp.region(), total);
         self.changes.set(stamp.region(), stamp);
@@ -203,6 +233,17 @@ impl Item {
 
     /// Takes the version of another state with its value, if that is greater.
     pub fn merge_version(&mut self, other: &Item) {
+        let has_removal = self.version.max(other.version).is_removed();
+        if [&*self, other]
+            .iter()
+            .any(|item| item.origin != Stamp::default() || has_removal && item.has_writers())
+        {
+            self.origin = match other.version.cmp(&self.version) {
+                Ordering::Less => self.made_at(),
+                Ordering::Equal => self.made_at().max(other.made_at()),
+                Ordering::Greater => other.made_at(),
+            };
+        }
         if other.version > self.version {
             // R33
             let is_final = self.is_removed_by_command()
@@ -223,8 +264,8 @@ impl Item {
         self.changes.join(&other.changes);
         if let Some(other) = &other.counter {
             let own = self.counter.get_or_insert_default();
-            own.totals.join_by(&other.totals, |total| (total.first, total.last));
-            own.seen.join_by(&other.seen, |total| (total.first, total.last));
+            own.totals.join(&other.totals);
+            own.seen.join(&other.seen);
         }
     }
 }

@@ -7,11 +7,12 @@
 
 use crate::address::Address;
 use crate::entry::{Expiry, State};
+use crate::lineage::WriterId;
 use crate::wire::{Head, Out};
 use crate::{Cursor, Kind, Members, RegionLedger, RegionSet, Stamp, WrittenBatch};
 
 /// Of the key and the value together. Choice: with what else a node keeps for a slot they fill six cache lines.
-const BYTES_MAX: usize = 208;
+const BYTES_MAX: usize = 200;
 
 /// See the module's head.
 #[repr(C)] // the bytes that are not in use come last
@@ -23,6 +24,7 @@ pub struct LastSet {
 /// The write, and the ledger right after it.
 struct Written {
     members: Members,
+    writer: WriterId,
     kind: Kind,
     key_len: u8,
     len: u8,
@@ -68,12 +70,14 @@ impl LastSet {
             && let State::Replaced(stamp, expiry) = entry.state
             && let len @ ..=BYTES_MAX = key.len() + value.len()
             && ledger.lapsed().is_empty()
+            && !ledger.is_pending()
         {
             debug_assert_eq!(entry.address.get(), Address::item(key, kind, b""));
             self.bytes[..key.len()].copy_from_slice(key);
             self.bytes[key.len()..len].copy_from_slice(value);
             self.written = Some(Written {
                 members: *members,
+                writer: ledger.progress.writer(),
                 kind,
                 key_len: key.len() as u8,
                 len: len as u8,
@@ -100,12 +104,25 @@ impl LastSet {
         };
         let (only_me, base) = (RegionSet::default().with(members.me), cursor.positions.of(members.me));
         let sends_own_alone = cursor.origins == only_me && only_me.contains_all(detours.union(members.lost));
-        if !sends_own_alone || cursor.parts > 0 || base < written.previous || base >= written.stamp {
+        let is_told = cursor.confirmed.of(members.me) == written.writer;
+        if !sends_own_alone
+            || !is_told
+            || cursor.parts > 0
+            || base < written.previous
+            || base >= written.stamp
+        {
             return false;
         }
         let (key, value) = self.bytes[..written.len.into()].split_at(written.key_len.into());
         let (position, mut out) = (written.stamp.closed(), Out::new(into.begin_last()));
-        out.head(&Head { from: members.me, cut: written.cut, parts_before: 0, link: 0, records: 2 });
+        out.head(&Head {
+            from: members.me,
+            writer: written.writer,
+            cut: written.cut,
+            parts_before: 0,
+            link: 0,
+            records: 2,
+        });
         out.replaced(Address::item(key, written.kind, b""), written.stamp, value, written.expiry.at_ms());
         out.own_report(members.me, base, position, written.has_all);
         out.checksum(0);

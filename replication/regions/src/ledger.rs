@@ -81,6 +81,9 @@ impl RegionLedger {
     /// The first half of [`RegionLedger::forget`]. It may make changes of this region (R24).
     #[inline]
     pub fn renew_cut(&mut self, members: &Members) {
+        if self.progress.is_pending() || !members.lost.is_empty() {
+            self.renew_writers(members);
+        }
         let before = self.cut();
         self.progress.renew_cut(members);
         let absent = members.lost.union(self.lapsed());

@@ -40,6 +40,11 @@
 //! | R31 | An eviction in one region is put off for the others until the key changes. It is then a removal that they refuse, as with R14. |
 //! | R32 | A removal of a sketch takes what it has seen. The region that has added more writes a value of its additions alone. |
 //! | R33 | A removal by a command holds against a revival that has not seen it. The region that notices removes the item again. |
+//! | R34 | Each start of a primary is a new *writer* with totals of its own. A slot knows how far it has the changes of each writer. |
+//! | R35 | A writer moves no position before each other region has sent it a resync. It then sends again what an earlier writer's position may hide. |
+//! | R36 | A writer that lacks what another region has settled merges its own changes onto that region's values. If each lacks something, or it is not known what the other has had, the link stops until an operator has chosen. |
+//!
+//! R34 to R36 take the place of R28 and R30 in a slot that has begun a writer. So far only the model does that, and no node.
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -56,6 +61,7 @@ mod item;
 mod lapse;
 mod last_set;
 mod ledger;
+mod lineage;
 mod list;
 mod lost;
 #[cfg(test)]
@@ -63,11 +69,13 @@ mod model;
 mod places;
 mod progress;
 mod ranges;
+mod rebase;
 mod receive;
 mod records;
 mod region;
 mod registry;
 mod restamp;
+mod resync;
 mod revival;
 mod send;
 mod shape;
@@ -76,20 +84,26 @@ mod stamp;
 mod sums;
 mod tenure;
 mod timed;
+mod totals;
 mod values;
 mod wire;
 mod write;
+mod writers;
 
 pub use hidden::HiddenItems;
 pub use item::Amount;
 pub use last_set::LastSet;
 pub use ledger::RegionLedger;
+#[doc(hidden)]
+pub use lineage::WriterId;
 pub use list::{Gap, is_place};
 pub use places::ListPlaces;
 pub use ranges::Bits;
 pub use receive::{Conflict, Received, Refusal};
 pub use region::{Members, Region, RegionSet};
 pub use registry::{Member, Phase, Registry, SETTING_PREFIX, Setting, is_region_name};
+#[doc(hidden)]
+pub use resync::{Resync, ResyncRefusal};
 pub use send::{Batch, Cursor, Positions, SentItem, WrittenBatch};
 pub use slot::{Extras, SlotLedger};
 pub use stamp::Stamp;
@@ -99,3 +113,5 @@ pub use values::Cause;
 pub use values::{Kind, Rivals, Values};
 pub use wire::{Damaged, WIRE_VERSION};
 pub use write::Write;
+#[doc(hidden)]
+pub use writers::Step;

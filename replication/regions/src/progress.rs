@@ -1,7 +1,9 @@
 //! How far the regions are with one slot: its clock, the positions, and the cut.
 
+use crate::lineage::WriterId;
 use crate::region::ByRegion;
 use crate::wire::{Damaged, In, Out};
+use crate::writers::Writers;
 use crate::{Members, Region, RegionSet, Stamp};
 use proto::WallMs;
 
@@ -22,6 +24,13 @@ pub(crate) struct Progress {
     cut: Stamp,
     /// It has changed since the slot's other copies were told.
     pub has_moved: bool,
+    /// This process, once it has begun to write (R34). It is not stored, nor are the next two.
+    writer: WriterId,
+    is_pending: bool,
+    /// That writer has given the stamp `given`.
+    has_given: bool,
+    /// `None`: the slot follows R28 and R30 instead, for the sake of an older release.
+    pub writers: Option<Box<Writers>>,
 }
 
 impl Progress {
@@ -47,14 +56,60 @@ impl Progress {
     }
 
     pub fn next_stamp(&mut self, me: Region, now: WallMs) -> Stamp {
-        let stamp = self.clock.next(me, now);
+        let mut stamp = self.clock.next(me, now);
+        if !self.has_given || stamp != self.given.plus(1) {
+            stamp = stamp.plus(self.writer.offset());
+        }
         self.observe(stamp);
-        self.given = stamp;
+        (self.given, self.has_given) = (stamp, true);
         stamp
     }
     pub fn observe(&mut self, stamp: Stamp) {
         if stamp != Stamp::default() {
             (self.clock, self.has_moved) = (self.clock.max(stamp.closed()), true);
+        }
+    }
+
+    pub fn writer(&self) -> WriterId {
+        self.writer
+    }
+    pub fn is_pending(&self) -> bool {
+        self.is_pending
+    }
+    /// A new writer trusts no report that it has inherited: the process that has sent it may have been replaced.
+    pub fn begin(&mut self, writer: WriterId) {
+        (self.writer, self.is_pending, self.has_given) = (writer, true, false);
+        self.take_cut(self.cut);
+    }
+    pub fn confirm(&mut self) {
+        self.is_pending = false;
+    }
+    /// The region has a new writer, which may lack what the last one has reported.
+    pub fn withdraw_report(&mut self, region: Region) {
+        self.reports.set(region, Stamp::default());
+        self.has_moved = true;
+    }
+    /// The cut of a full resync.
+    pub fn take_cut(&mut self, cut: Stamp) {
+        (self.cut, self.reports, self.has_moved) = (cut, ByRegion::default(), true);
+    }
+    /// The position of a full resync.
+    pub fn set_position(&mut self, region: Region, position: Stamp) {
+        self.positions.set(region, position);
+    }
+    /// Then the region's position stands still: that of an earlier writer could hide this one's changes.
+    pub fn has_pending_writer(&self, region: Region) -> bool {
+        self.writers.as_ref().is_some_and(|writers| writers.lineages.of(region).pending.is_some())
+    }
+    /// How far the slot has got the changes of the writer whose batches it takes.
+    pub fn received_until(&self, region: Region) -> Stamp {
+        let lineage = self.writers.as_ref().map(|writers| writers.lineages.of(region));
+        let pending = lineage.and_then(|lineage| Some(lineage.until(lineage.pending?)));
+        self.positions.of(region).max(pending.unwrap_or_default())
+    }
+    pub fn restamp_writers(&mut self, renew: &mut dyn FnMut(Stamp) -> Stamp) {
+        if let Some(writers) = &mut self.writers {
+            writers.lineage(writers.me()).restamp(renew);
         }
     }
 
@@ -69,6 +124,9 @@ impl Progress {
     /// Takes a position that a third region has passed on. If that ends a lapse, the report that was noted for the lapsed region is withdrawn:
     /// that region may not have been filled again, so the cut must wait for a real one.
     pub fn advance_by_detour(&mut self, region: Region, position: Stamp) {
+        if self.has_pending_writer(region) {
+            return;
+        }
         let until = self.reports.of(region);
         if self.positions.of(region) < until && until <= position {
             self.reports.set(region, until.min(self.cut));
@@ -153,6 +211,9 @@ impl Progress {
     }
 
     pub fn renew_cut(&mut self, members: &Members) {
+        if self.is_pending {
+            return;
+        }
         // A region that has not followed yet still takes batches of the lapsed ones, and may so end the lapse.
         if self.lapsed_everywhere(members).is_none() {
             return;
@@ -175,8 +236,15 @@ impl Progress {
     /// For a copy of the slot in a new region. `source` has made it.
     pub fn copied(&self, source: Region) -> Progress {
         let mut positions = self.positions.clone();
-        positions.set(source, self.clock);
+        let mut writers = self.writers.clone();
+        let until = writers.as_mut().map_or(self.clock, |writers| {
+            let lineage = writers.lineage(source);
+            lineage.advance(lineage.accepted(), self.clock);
+            lineage.until(lineage.confirmed)
+        });
+        positions.set(source, until);
         let mut copy = Progress {
+            writers,
             clock: self.clock,
             given: self.clock,
             positions,

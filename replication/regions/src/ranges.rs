@@ -79,15 +79,20 @@ fn address<'a>(key: &'a [u8], kind: Kind, name: &'a [u8]) -> Address<'a> {
 
 /// The time of a whole value or of its removal. Ranges from before it are not visible.
 pub(crate) fn time_of(whole: &Item) -> Stamp {
-    if whole.version.is_removed() { whole.changes.greatest() } else { whole.version.stamp }
+    if whole.version.is_removed() { whole.changed_at() } else { whole.version.stamp }
 }
 
 /// When a region has last written or removed a whole value. Its expiry does not count: a range from before expires with the value, or the
 /// expiry is refused. Nor does that refusal count. A range on top of it would stand on top of later values of its own region too.
 fn last_write_of(region: Region, whole: &Item) -> Stamp {
     let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written;
+    let is_repeated = whole.origin != Stamp::default() && whole.changes.of(region) > whole.changed_at();
     if !has_expired && !whole.version.is_revived() {
-        whole.changes.of(region)
+        match is_repeated {
+            true if whole.origin.region() == region => whole.origin,
+            true => Stamp::default(),
+            false => whole.changes.of(region),
+        }
     } else if whole.version.stamp.region() == region {
         whole.version.stamp
     } else {
@@ -96,7 +101,7 @@ fn last_write_of(region: Region, whole: &Item) -> Stamp {
 }
 
 /// The latest time of a whole value on top of which a range is visible.
-fn top_of(range: &Item) -> Stamp {
+pub(crate) fn top_of(range: &Item) -> Stamp {
     range.version.stamp.max(range.expired.unwrap_or_default())
 }
 
@@ -126,6 +131,15 @@ impl RegionLedger {
     }
     pub(crate) fn newest_range(&self, key: &[u8], kind: Kind) -> Stamp {
         self.ranges(key, kind, b"").map(|patch| patch.item.version.stamp).max().unwrap_or_default()
+    }
+
+    /// Sends a string with ranges again as one write, or as a removal. Another writer's position may hide some of its ranges.
+    pub(crate) fn write_ranges_as_whole(&mut self, key: &[u8], kind: Kind, stamp: Stamp) {
+        let cut = self.cut();
+        self.change(Address::item(key, kind, b""), |item| match item.is_live() {
+            true => item.write(Version::written(stamp), None, stamp),
+            false => item.remove(cut, item.expired, stamp),
+        });
     }
 
     /// Whether a string has ranges that are not visible on top of this state of its whole value.

@@ -64,8 +64,13 @@ impl RegionLedger {
     #[inline]
     fn has_merged(&self, from: Region, address: Address<'_>, item: &Item) -> bool {
         let is_of_sender_alone = item.changes.only().is_some_and(|change| change.region() == from);
-        let has_all =
-            |own: Cow<'_, Item>| item.changes.iter().all(|(region, change)| change <= own.changes.of(region));
+        let has_all = |own: Cow<'_, Item>| {
+            // A greater change of the same region may be another writer's.
+            let is_new =
+                item.version > own.version || item.has_added_more_than(&own) || item.has_seen_more_than(&own);
+            item.changes.iter().all(|(region, change)| change <= own.changes.of(region))
+                && !(is_new && self.progress.writers.is_some())
+        };
         !is_of_sender_alone && self.record(address).is_some_and(has_all)
     }
 
@@ -89,6 +94,9 @@ impl RegionLedger {
         }
         let received = self.merge(values, members.me, &mut news, batch.cut, now);
         if let Some(report) = &batch.report {
+            if self.progress.writers.is_some() && self.take_writers_report(batch, report) {
+                return Ok(received);
+            }
             for (region, position) in report.positions.iter() {
                 if region == batch.from {
                     self.progress.advance(region, position);
@@ -227,6 +235,9 @@ impl Merge<'_> {
         if self.undo_revival(&mut own, other) || self.renew_recall(address.key, kind, &mut own, other) {
             return own;
         }
+        if self.undo_lift(&mut own, other) {
+            return own;
+        }
         self.keep_sum_if_retimed(kind, &mut own, other);
         if self.join_in_time(kind, &mut own, other) {
             own.merge(other);
@@ -334,11 +345,17 @@ impl Merge<'_> {
             addresses
                 .extend(all.filter(|own| self.write.ledger.record(*own).is_none()).map(OwnedAddress::new));
         }
+        // Another region may have forgotten the items that such a clear spares, and loses them to it unless they follow (R24).
+        let is_late = clear.origin != Stamp::default()
+            || self.write.ledger.progress.has_pending_writer(clear.made_at().region());
         let mut items = Vec::with_capacity(addresses.len());
         for address in addresses.iter().map(OwnedAddress::get) {
             let mut item = self.write.ledger.state(address, self.write.values);
             self.revive_if_prolonged(key, kind, &mut item, clear);
             item.merge_version(clear);
+            if is_late && item.is_live() {
+                item.repeat(self.write.stamp());
+            }
             items.push((address, item));
         }
         if is_here {

@@ -3,8 +3,8 @@
 //! Other regions refuse stamps from the future, and a slot's stamps only grow. Without this the slot would send nothing until that time.
 
 use crate::address::Address;
-use crate::item::{Item, Total};
-use crate::region::ByRegion;
+use crate::item::Item;
+use crate::totals::{Total, Totals};
 use crate::{Region, RegionLedger, SlotLedger, Stamp, list};
 use proto::WallMs;
 use std::collections::BTreeMap;
@@ -37,6 +37,8 @@ impl SlotLedger {
             stamp
         };
         lists.all().for_each(|(_, place)| drop(list::with_stamps(place, &mut look)));
+        let mut progress = old.progress.clone();
+        progress.restamp_writers(&mut look);
         for entry in old.records.after(0) {
             look(entry.clock);
             entry.records().for_each(|(_, item)| drop(with_stamps(&item, &mut look)));
@@ -47,7 +49,9 @@ impl SlotLedger {
         }
         let mut renew = |stamp: Stamp| late.get(&stamp.closed()).map_or(stamp, |new| new.of(stamp.region()));
         let ledger = &mut self.ledger;
-        (ledger.progress, ledger.evicted) = (old.progress.clone(), old.evicted.clone());
+        progress
+            .restamp_writers(&mut |stamp| if stamp.time() > limit { renew(stamp).closed() } else { stamp });
+        (ledger.progress, ledger.evicted) = (progress, old.evicted.clone());
         ledger.progress.set_back(last.next(me, now));
         old.records.settled().for_each(|(address, item)| ledger.restore(None, address, item.clone()));
         for entry in old.records.after(0) {
@@ -71,8 +75,9 @@ impl SlotLedger {
 fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     let mut new = item.clone();
     (new.version.stamp, new.expired) = (renew(item.version.stamp), item.expired.map(&mut *renew));
+    new.origin = renew(item.origin);
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
-    let mut renew_all = |totals: &mut ByRegion<Total>| {
+    let mut renew_all = |totals: &mut Totals| {
         for (region, total) in totals.clone().iter() {
             totals.set(region, Total { first: renew(total.first), last: renew(total.last), ..total });
         }

@@ -6,9 +6,12 @@
 use crate::address::{Address, OwnedAddress, Part};
 use crate::entry::{Entry, State};
 use crate::item::Item;
+use crate::lineage::{Lineages, WriterId};
 use crate::region::ByRegion;
 use crate::wire::Out;
+use crate::writers::Standing;
 use crate::{Bits, Kind, Members, Region, RegionLedger, RegionSet, Stamp, Values};
+use std::borrow::Cow;
 
 /// What an entry counts in a batch beside its bytes, also if it is passed over. Choice: about the time that so many bytes take.
 const RECORD_BYTES: usize = 32;
@@ -19,6 +22,8 @@ pub struct Positions {
     pub(crate) of: ByRegion<Stamp>,
     /// The last report of the region that asks.
     pub(crate) reported: (Stamp, RegionSet),
+    /// `None`: the slot has no writers.
+    pub(crate) standing: Option<Box<Standing>>,
 }
 
 /// How far one connection has come with one slot. It holds only for the ledger that it was first used with.
@@ -34,13 +39,31 @@ pub struct Cursor {
     link: u64,
     /// Batches since the last one with a report.
     pub(crate) parts: u32,
+    /// The receiver has the lineages with these confirmed writers.
+    pub(crate) confirmed: ByRegion<WriterId>,
+    /// And that of the pending writer here, as it was after the resyncs of these regions.
+    synced: RegionSet,
+    /// How far it has the changes of the sender, which may be above its position. The first batch takes it.
+    received_until: Stamp,
 }
 
 impl Cursor {
     /// For a new connection, whose receiver has named its positions. `link`: a number that no other connection has.
     pub fn new(positions: Positions, link: u64) -> Cursor {
-        let Positions { of, reported } = positions;
-        Cursor { positions: of, place: 0, origins: RegionSet::default(), reported, link, parts: 0 }
+        let (Positions { of, reported, standing }, none) = (positions, RegionSet::default());
+        let (confirmed, received_until) =
+            standing.map(|own| (own.confirmed, own.accepted.1)).unwrap_or_default();
+        Cursor {
+            positions: of,
+            place: 0,
+            origins: none,
+            reported,
+            link,
+            parts: 0,
+            confirmed,
+            synced: none,
+            received_until,
+        }
     }
 
     /// Whether an entry has a change that this connection is to bring.
@@ -59,6 +82,7 @@ impl Cursor {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Batch {
     pub(crate) from: Region,
+    pub(crate) writer: WriterId,
     pub(crate) records: Vec<(OwnedAddress, Item)>,
     /// The sender's cut. It has forgotten which writes it has seen up to there.
     pub(crate) cut: Stamp,
@@ -119,6 +143,8 @@ pub(crate) struct Report {
     pub has_all: Stamp,
     /// The sender has passed on all that it has of these lost or lapsed regions.
     pub passed_on: RegionSet,
+    /// Those of the regions in `bases` that the receiver does not have yet.
+    pub lineages: Lineages,
 }
 
 impl Batch {
@@ -163,7 +189,8 @@ impl Batch {
 impl RegionLedger {
     /// What a receiver tells a new connection of this region.
     pub fn positions(&self, sender: Region) -> Positions {
-        Positions { of: self.progress.positions().clone(), reported: self.progress.report_of(sender) }
+        let (of, reported) = (self.progress.positions().clone(), self.progress.report_of(sender));
+        Positions { of, reported, standing: self.standing(sender) }
     }
 
     /// Shows `look` the keys that the next batch will read, of so many entries at most. For who asks the CPU for their memory.
@@ -203,9 +230,13 @@ impl RegionLedger {
             cursor.place = 0;
         }
         cursor.origins = origins;
-        let (from, link, parts_before) = (members.me, cursor.link, cursor.parts);
+        if cursor.received_until > Stamp::default() {
+            cursor.positions.raise(members.me, std::mem::take(&mut cursor.received_until));
+        }
+        let (from, writer, link, parts_before) =
+            (members.me, self.progress.writer(), cursor.link, cursor.parts);
         let mut batch =
-            Batch { from, records: Vec::new(), cut: self.cut(), report: None, link, parts_before };
+            Batch { from, writer, records: Vec::new(), cut: self.cut(), report: None, link, parts_before };
         let WrittenBatch { bytes, records, kinds, is_last } = into;
         records.clear();
         kinds.clear();
@@ -230,7 +261,10 @@ impl RegionLedger {
             cursor.place = self.log_end();
             let report = self.report(members, cursor);
             let said = (report.has_all, report.passed_on);
-            let has_news = count > 0 || report.positions.iter().next().is_some() || cursor.reported != said;
+            let has_news = count > 0
+                || report.positions.iter().next().is_some()
+                || cursor.reported != said
+                || !report.lineages.0.is_empty();
             cursor.positions.join(&report.positions);
             (cursor.reported, cursor.parts, batch.report) = (said, 0, Some(report));
             if !has_news {
@@ -255,33 +289,49 @@ impl RegionLedger {
                 return entry.len();
             }
         }
-        for (address, mut record) in entry.records() {
-            // What ranges have made of a removed string is no write (R22).
-            if record.version.is_removed() && record.is_written {
-                let removal = record.to_mut();
-                (removal.value, removal.is_written) = (None, false);
-            }
-            out.record(address, &self.state_of(address, Some(record), values));
+        for (address, record) in entry.records() {
+            out.record(address, &self.state_of(address, Some(without_patches(record)), values));
         }
         entry.len()
     }
 
     /// For a receiver that gets all records up to the end of the log (R4, R5).
-    fn report(&self, members: &Members, cursor: &Cursor) -> Report {
+    fn report(&self, members: &Members, cursor: &mut Cursor) -> Report {
         let (progress, mut bases, mut positions) = (&self.progress, ByRegion::default(), ByRegion::default());
-        for region in cursor.origins.iter() {
+        let (mut lineages, is_pending) = (Lineages::default(), progress.is_pending());
+        for region in cursor.origins.iter().filter(|region| !is_pending || *region == members.me) {
             // Records of another region may be ahead of the position, and may have holes there (R8).
             let own = if region == members.me { progress.clock() } else { progress.positions().of(region) };
             bases.set(region, cursor.positions.of(region));
             if own > cursor.positions.of(region) {
                 positions.set(region, own);
             }
+            let is_told =
+                region == members.me && !is_pending && cursor.confirmed.of(region) == progress.writer();
+            if let Some(writers) = progress.writers.as_ref().filter(|_| !is_told) {
+                let confirmed = writers.lineages.of(region).confirmed;
+                if cursor.confirmed.of(region) != confirmed && !is_pending
+                    || is_pending && cursor.synced != writers.synced
+                {
+                    lineages.0.insert(region, self.lineage_now(region));
+                    cursor.confirmed.set(region, confirmed);
+                    cursor.synced = writers.synced;
+                }
+            }
         }
-        Report {
-            bases,
-            positions,
-            has_all: progress.has_all(members),
-            passed_on: members.lost.union(self.lapsed()),
-        }
+        let (has_all, passed_on) = match is_pending {
+            true => cursor.reported,
+            false => (progress.has_all(members), members.lost.union(self.lapsed())),
+        };
+        Report { bases, positions, has_all, passed_on, lineages }
     }
+}
+
+/// What ranges have made of a removed string is no write (R22).
+pub(crate) fn without_patches(mut record: Cow<'_, Item>) -> Cow<'_, Item> {
+    if record.version.is_removed() && record.is_written {
+        let removal = record.to_mut();
+        (removal.value, removal.is_written) = (None, false);
+    }
+    record
 }

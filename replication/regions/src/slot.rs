@@ -11,6 +11,7 @@ use crate::hidden::write_hidden;
 use crate::ledger::replacement;
 use crate::places::write_place;
 use crate::wire::{Damaged, In, Out, require};
+use crate::writers::Writers;
 use crate::{HiddenItems, Kind, ListPlaces, Region, RegionLedger};
 
 /// Bytes of a piece of everything, about. Choice: far below what a command may have.
@@ -26,6 +27,7 @@ const SETTLED: u8 = 3;
 const PLACE: u8 = 4;
 const FILLED: u8 = 5;
 const HIDDEN: u8 = 6;
+const WRITERS: u8 = 7;
 
 /// What the values of a slot have beyond what the keyspace holds. Unlike records it stays for as long as they do.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +76,8 @@ impl SlotLedger {
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
         let of_keys = self.extras.lists.bytes() + self.extras.hidden.bytes() + self.ledger.evicted.bytes();
-        size_of::<SlotLedger>() + self.ledger.bytes() + of_keys
+        let of_writers = self.ledger.progress.writers.as_deref().map_or(0, Writers::bytes);
+        size_of::<SlotLedger>() + self.ledger.bytes() + of_keys + of_writers
     }
 
     /// As [`RegionLedger::copy_for_new_region`].
@@ -91,6 +94,7 @@ impl SlotLedger {
             || self.extras.lists.has_edits()
             || self.extras.hidden.has_edits()
             || self.ledger.evicted.has_edits()
+            || self.edited_writers().is_some()
     }
 
     /// Appends the piece with what has changed since the last call. `None`: nobody needs it.
@@ -107,12 +111,20 @@ impl SlotLedger {
         if self.ledger.evicted.has_edits() {
             self.ledger.evicted.forget_edits();
         }
+        if let Some(writers) = &mut self.ledger.progress.writers {
+            writers.is_edited = false;
+        }
+    }
+
+    fn edited_writers(&self) -> Option<&Writers> {
+        self.ledger.progress.writers.as_deref().filter(|writers| writers.is_edited)
     }
 
     fn write_changes(&self, bytes: &mut Vec<u8>) {
         let mut out = Out::new(bytes);
         out.number(PROGRESS);
         self.ledger.progress.write(&mut out);
+        write_writers(self.edited_writers(), &mut out);
         self.ledger.records.after(self.told).for_each(|entry| write_entry(entry, &mut out));
         self.extras.lists.write_edits(PLACE, &mut out);
         self.extras.hidden.write_edits(HIDDEN, &mut out);
@@ -131,6 +143,7 @@ impl SlotLedger {
                 out.number(RESET);
                 out.number(PROGRESS);
                 self.ledger.progress.write(&mut out);
+                write_writers(self.ledger.progress.writers.as_deref(), &mut out);
             }
             while !is_last && out.len() < PIECE_BYTES {
                 if let Some(entry) = logged.next() {
@@ -172,6 +185,7 @@ impl SlotLedger {
                 PLACE => self.extras.lists.read_edit(&mut input)?,
                 HIDDEN if self.ledger.evicted.read_edit(&mut input)? => {}
                 HIDDEN => self.extras.hidden.read_edit(&mut input)?,
+                WRITERS => self.ledger.progress.writers = Some(Box::new(Writers::read(&mut input)?)),
                 FILLED => self.is_filled = true,
                 _ => return Err(Damaged),
             }
@@ -199,6 +213,13 @@ impl SlotLedger {
             self.ledger.restore(Some(clock), address, item);
         }
         Ok(())
+    }
+}
+
+fn write_writers(writers: Option<&Writers>, out: &mut Out<'_>) {
+    if let Some(writers) = writers {
+        out.number(WRITERS);
+        writers.write(out);
     }
 }
 

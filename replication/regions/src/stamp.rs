@@ -24,6 +24,11 @@ impl Stamp {
         Stamp((self.closed().0 + 1).max(by_clock) | u64::from(region.number()))
     }
 
+    /// So many steps of the counter later.
+    pub(crate) fn plus(self, steps: u64) -> Stamp {
+        Stamp(self.0 + (steps << REGION_BITS))
+    }
+
     /// The greatest stamp of the same instant. Every region's next stamp is above it.
     pub(crate) fn closed(self) -> Stamp {
         Stamp(self.0 | REGION_MASK)

@@ -101,7 +101,7 @@ impl Tenure {
     /// As [`Tenure::admit`], in the region `me`. That notices more losses.
     #[doc(hidden)]
     pub fn admit_in(&self, me: Region, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
-        if self.hears_of_lost_changes(me, ledger, batch) {
+        if ledger.progress.writers.is_none() && self.hears_of_lost_changes(me, ledger, batch) {
             return Err(Refusal::Behind);
         }
         self.admit(ledger, batch)
@@ -109,6 +109,25 @@ impl Tenure {
 
     /// Checks a batch before it is received.
     pub fn admit(&self, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
+        let progress = &ledger.progress;
+        if !ledger.accepts(batch) {
+            return Err(Refusal::Gap);
+        }
+        if progress.writers.is_none() {
+            self.check_cut(ledger, batch)?;
+        }
+        let bases = batch.report.iter().flat_map(|report| report.bases.iter());
+        let has_gap = bases.into_iter().any(|(region, base)| match region == batch.from {
+            true => base > progress.received_until(region),
+            false => base > progress.positions().of(region) && !progress.has_pending_writer(region),
+        }) || batch.parts_before > 0
+            && self.more.as_ref().and_then(|more| more.parts.get(batch.from))
+                != Some((batch.link, batch.parts_before));
+        if has_gap { Err(Refusal::Gap) } else { Ok(()) }
+    }
+
+    /// In a slot without writers only a batch's cut may show that the slot has lost data.
+    fn check_cut(&self, ledger: &RegionLedger, batch: &Batch) -> Result<(), Refusal> {
         let progress = &ledger.progress;
         let has_lapsed = progress.lapsed().contains(batch.from);
         // A region that has just been filled has the cut of its source. It has no position here, or an outdated one.
@@ -122,15 +141,7 @@ impl Tenure {
         if batch.cut > position.unwrap_or_else(reported_max) {
             return Err(Refusal::Behind);
         }
-        if has_lapsed && batch.cut < progress.cut() {
-            return Err(Refusal::Gap);
-        }
-        let bases = batch.report.iter().flat_map(|report| report.bases.iter());
-        let has_gap = bases.into_iter().any(|(region, base)| base > progress.positions().of(region))
-            || batch.parts_before > 0
-                && self.more.as_ref().and_then(|more| more.parts.get(batch.from))
-                    != Some((batch.link, batch.parts_before));
-        if has_gap { Err(Refusal::Gap) } else { Ok(()) }
+        if has_lapsed && batch.cut < progress.cut() { Err(Refusal::Gap) } else { Ok(()) }
     }
 
     /// The batch was received.

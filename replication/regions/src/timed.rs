@@ -19,8 +19,10 @@ fn retimed(stamp: Stamp, value_ms: Option<i64>) -> Version {
     Version { turns: SETTLED + 2 * youth as u32, ..Version::written(stamp) }
 }
 
-fn is_retimed(version: Version) -> bool {
-    version.turns >= SETTLED && !version.is_removed()
+impl Version {
+    pub(crate) fn is_retimed(self) -> bool {
+        self.turns >= SETTLED && !self.is_removed()
+    }
 }
 
 /// When the value of a version was written. `None`: all regions have it.
@@ -59,6 +61,7 @@ impl Write<'_> {
             item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
             (item.version, item.is_written, item.expired) =
                 (retimed(stamp, value_ms(item.version)), true, None);
+            item.origin = Stamp::default();
             item.changes.set(stamp.region(), stamp);
         });
     }
@@ -68,7 +71,7 @@ impl Merge<'_> {
     /// Before two states are merged: gives `own` the later time with the later value, if no state has both. True: it has done so.
     pub(crate) fn join_in_time(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
         let (winner, loser) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
-        if !is_retimed(winner.version) || !self.has_missed(winner, loser) {
+        if !winner.version.is_retimed() || !self.has_missed(winner, loser) {
             return false;
         }
         let version = retimed(winner.version.stamp, value_ms(loser.version));
@@ -86,9 +89,9 @@ impl Merge<'_> {
 
     /// A removal takes the increments that it has seen. Where this region has prolonged the item meanwhile, it writes their sum.
     pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, removal: &Item) {
-        let is_mine = is_retimed(own.version) && own.version.stamp.region() == self.write.me;
+        let is_mine = own.version.is_retimed() && own.version.stamp.region() == self.write.me;
         // The region of the removal may have merged it with the new time already. Then only the increments tell of it.
-        let is_merged = is_retimed(removal.version)
+        let is_merged = removal.version.is_retimed()
             && removal.version.stamp.region() == self.write.me
             && value_ms(removal.version) <= value_ms(own.version)
             && removal.has_seen_more_than(own);

@@ -4,10 +4,13 @@
 //! Invariant: whatever is decoded can be merged without a panic, and no length that the bytes claim reserves memory.
 
 use crate::address::{Address, OwnedAddress, Part};
-use crate::item::{Counter, Item, Total, Version};
+use crate::item::{Counter, Item, Version};
+use crate::lineage::{Lineages, WriterId};
 use crate::ranges::is_range;
 use crate::region::ByRegion;
 use crate::send::Report;
+use crate::totals::{Total, Totals};
+use crate::writers::Standing;
 use crate::{Amount, Batch, Kind, Positions, Region, RegionSet, Stamp};
 use minicbor::{Decoder, Encoder};
 
@@ -28,6 +31,12 @@ pub(crate) fn require(holds: bool) -> Result<(), Damaged> {
     holds.then_some(()).ok_or(Damaged)
 }
 
+/// What stands before a CRC32C of it.
+pub(crate) fn without_checksum(bytes: &[u8]) -> Result<&[u8], Damaged> {
+    let (bytes, checksum) = bytes.split_last_chunk().ok_or(Damaged)?;
+    require(crc32c::crc32c(bytes) == u32::from_le_bytes(*checksum)).map(|()| bytes)
+}
+
 impl Batch {
     /// Appends the batch, and a CRC32C of it.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
@@ -44,6 +53,7 @@ impl Batch {
         let link = if self.parts_before > 0 || !self.is_last() { self.link } else { 0 };
         out.head(&Head {
             from: self.from,
+            writer: self.writer,
             cut: self.cut,
             parts_before: self.parts_before,
             link,
@@ -55,6 +65,9 @@ impl Batch {
             out.stamps(&report.positions);
             out.stamp(report.has_all);
             out.number(report.passed_on.to_bits());
+            if !report.lineages.0.is_empty() {
+                report.lineages.write(&mut out);
+            }
         }
         out.checksum(start);
     }
@@ -69,14 +82,14 @@ impl Batch {
     pub fn decode(bytes: &[u8]) -> Result<Batch, Damaged> {
         /// There is room for so many at once.
         const USUAL_RECORDS: usize = 16;
-        let (bytes, checksum) = bytes.split_last_chunk().ok_or(Damaged)?;
-        require(crc32c::crc32c(bytes) == u32::from_le_bytes(*checksum))?;
-        let mut input = In::new(bytes);
-        let (from, cut, parts_before, link) =
-            (input.region()?, input.stamp()?, input.number()?, input.number()?);
+        let mut input = In::new(without_checksum(bytes)?);
+        let (sender, cut, parts_before, link) =
+            (input.number::<u64>()?, input.stamp()?, input.number()?, input.number()?);
+        let from = Region::new((sender % REGIONS) as u8).ok_or(Damaged)?;
+        let writer = WriterId((sender / REGIONS).try_into().map_err(|_| Damaged)?);
         let count: usize = input.number()?;
         let records = Vec::with_capacity(count.min(USUAL_RECORDS));
-        let mut batch = Batch { from, records, cut, report: None, link, parts_before };
+        let mut batch = Batch { from, writer, records, cut, report: None, link, parts_before };
         for _ in 0..count {
             let (address, item) = input.record()?;
             require(item.is_written == item.value.is_some() || address.part == Part::Expiry)?;
@@ -85,7 +98,10 @@ impl Batch {
         }
         if !input.is_at_end() {
             let (bases, positions, has_all) = (input.stamps()?, input.stamps()?, input.stamp()?);
-            batch.report = Some(Report { bases, positions, has_all, passed_on: input.regions()? });
+            let passed_on = input.regions()?;
+            let has_lineages = !input.is_at_end() && writer != WriterId::default();
+            let lineages = has_lineages.then(|| Lineages::read(&mut input)).transpose()?.unwrap_or_default();
+            batch.report = Some(Report { bases, positions, has_all, passed_on, lineages });
         }
         require(input.is_at_end()).map(|()| batch)
     }
@@ -97,11 +113,16 @@ impl Positions {
         out.stamps(&self.of);
         out.stamp(self.reported.0);
         out.number(self.reported.1.to_bits());
+        if let Some(standing) = &self.standing {
+            standing.write(&mut out);
+        }
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Positions, Damaged> {
         let mut input = In::new(bytes);
-        let positions = Positions { of: input.stamps()?, reported: (input.stamp()?, input.regions()?) };
+        let (of, reported) = (input.stamps()?, (input.stamp()?, input.regions()?));
+        let standing = (!input.is_at_end()).then(|| Standing::read(&mut input).map(Box::new)).transpose()?;
+        let positions = Positions { of, reported, standing };
         require(input.is_at_end()).map(|()| positions)
     }
 }
@@ -116,7 +137,12 @@ mod has {
     pub const REVIVER: u8 = 1 << 4;
     pub const EXPIRED: u8 = 1 << 5;
     pub const COUNTER: u8 = 1 << 6;
+    /// It has an origin, and the totals of its counter name their writers.
+    pub const WRITERS: u8 = 1 << 7;
 }
+
+/// One number has a batch's region and writer. A release without writers knows no such region, and refuses the batch.
+const REGIONS: u64 = Region::COUNT as u64;
 
 // What a record is about, in the lowest two bits of a number. The number of the kind stands above them.
 const EXPIRY: u16 = 0;
@@ -137,6 +163,7 @@ const NULL: u8 = 0xf6;
 /// What stands before the records of a batch.
 pub(crate) struct Head {
     pub from: Region,
+    pub writer: WriterId,
     pub cut: Stamp,
     pub parts_before: u32,
     pub link: u64,
@@ -206,7 +233,7 @@ impl<'a> Out<'a> {
 
     #[inline(always)]
     pub fn head(&mut self, head: &Head) {
-        self.number(head.from.number());
+        self.number(u64::from(head.from.number()) + REGIONS * u64::from(head.writer.0));
         self.stamp(head.cut);
         self.number(head.parts_before);
         self.number(head.link);
@@ -276,6 +303,7 @@ impl<'a> Out<'a> {
     fn item(&mut self, item: &Item) {
         let Version { stamp, turns, reviver } = item.version;
         let has_changes = item.changes.only() != Some(stamp);
+        let has_writers = item.origin != Stamp::default() || item.has_writers();
         let fields = [
             (has::WRITTEN, item.is_written),
             (has::VALUE, item.value.is_some()),
@@ -284,6 +312,7 @@ impl<'a> Out<'a> {
             (has::REVIVER, reviver.is_some()),
             (has::EXPIRED, item.expired.is_some()),
             (has::COUNTER, item.counter.is_some()),
+            (has::WRITERS, has_writers),
         ];
         self.number(fields.iter().filter(|(_, is_there)| *is_there).map(|(bit, _)| bit).sum::<u8>());
         self.stamp(stamp);
@@ -297,16 +326,29 @@ impl<'a> Out<'a> {
         reviver.into_iter().for_each(|region| self.number(region.number()));
         item.expired.into_iter().for_each(|stamp| self.stamp(stamp));
         if let Some(counter) = &item.counter {
-            self.each_region(&counter.totals, Out::total);
-            self.each_region(&counter.seen, Out::total);
+            self.totals(&counter.totals, has_writers);
+            self.totals(&counter.seen, has_writers);
+        }
+        if has_writers {
+            self.stamp(item.origin);
         }
     }
 
-    fn total(&mut self, total: Total) {
-        self.stamp(total.first);
-        self.stamp(total.last);
-        self.bytes(&total.sum.whole.to_le_bytes());
-        self.number(total.sum.float.to_bits());
+    fn totals(&mut self, totals: &Totals, has_writers: bool) {
+        match has_writers {
+            true => self.number(totals.iter().count() as u64),
+            false => self.number(totals.iter().map(|(region, _)| region).collect::<RegionSet>().to_bits()),
+        }
+        for (region, total) in totals.iter() {
+            if has_writers {
+                self.number(region.number());
+                self.number(total.writer.0);
+            }
+            self.stamp(total.first);
+            self.stamp(total.last);
+            self.bytes(&total.sum.whole.to_le_bytes());
+            self.number(total.sum.float.to_bits());
+        }
     }
 }
 
@@ -352,7 +394,11 @@ impl<'a> In<'a> {
     pub fn stamp(&mut self) -> Result<Stamp, Damaged> {
         Some(Stamp::from_bits(self.number()?)).filter(|stamp| stamp.has_room()).ok_or(Damaged)
     }
-    fn region(&mut self) -> Result<Region, Damaged> {
+    pub fn flag(&mut self) -> Result<bool, Damaged> {
+        let number: u8 = self.number()?;
+        require(number <= 1).map(|()| number == 1)
+    }
+    pub fn region(&mut self) -> Result<Region, Damaged> {
         Region::new(self.number()?).ok_or(Damaged)
     }
     pub fn regions(&mut self) -> Result<RegionSet, Damaged> {
@@ -419,17 +465,35 @@ impl<'a> In<'a> {
         item.version.reviver = has(has::REVIVER).then(|| self.region()).transpose()?;
         item.expired = has(has::EXPIRED).then(|| self.stamp()).transpose()?;
         if has(has::COUNTER) {
-            let (totals, seen) = (self.each_region(In::total)?, self.each_region(In::total)?);
+            let (totals, seen) = (self.totals(has(has::WRITERS))?, self.totals(has(has::WRITERS))?);
             item.counter = Some(Box::new(Counter { totals, seen }));
+        }
+        if has(has::WRITERS) {
+            item.origin = self.stamp()?;
         }
         Ok(item)
     }
 
-    fn total(&mut self) -> Result<Total, Damaged> {
+    fn totals(&mut self, has_writers: bool) -> Result<Totals, Damaged> {
+        let mut totals = Totals::default();
+        if has_writers {
+            for _ in 0..self.number::<u16>()? {
+                let (region, writer) = (self.region()?, WriterId(self.number()?));
+                totals.set(region, self.total(writer)?);
+            }
+        } else {
+            for region in self.regions()?.iter() {
+                totals.set(region, self.total(WriterId::default())?);
+            }
+        }
+        Ok(totals)
+    }
+
+    fn total(&mut self, writer: WriterId) -> Result<Total, Damaged> {
         let (first, last) = (self.stamp()?, self.stamp()?);
         let whole = i128::from_le_bytes(self.bytes()?.try_into().map_err(|_| Damaged)?);
         let float = f64::from_bits(self.number()?);
-        require(float.is_finite()).map(|()| Total { first, last, sum: Amount { whole, float } })
+        require(float.is_finite()).map(|()| Total { writer, first, last, sum: Amount { whole, float } })
     }
 }
 

@@ -68,7 +68,7 @@ impl Write<'_> {
         let mut item = self.ledger.state(address, self.values);
         let is_patched = self.is_patched(key, kind, &item);
         self.ledger.keep_inherited_total(address, &item, self.me);
-        item.add(amount, self.stamp());
+        item.add(amount, self.stamp(), self.ledger.progress.writer());
         let shown = self.shown(kind, &item).expect("it has an increment");
         self.values.set(key, kind, name, &shown);
         if is_patched {
@@ -170,10 +170,7 @@ impl Write<'_> {
 
     /// What the keyspace is to show of a state that has its written value.
     pub(crate) fn shown(&self, kind: Kind, item: &Item) -> Option<Vec<u8>> {
-        match item.added() {
-            Some(added) => Some(self.values.sum(kind, item.value.as_deref(), added)),
-            None => item.value.clone(),
-        }
+        item.shown(kind, self.values)
     }
 
     pub(crate) fn stamp(&mut self) -> Stamp {

@@ -10,16 +10,16 @@ use proto::SplitMix;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-struct Rng(SplitMix);
+pub struct Rng(SplitMix);
 
 impl Rng {
-    fn below(&mut self, bound: usize) -> usize {
+    pub fn below(&mut self, bound: usize) -> usize {
         self.0.below(bound as u64) as usize
     }
-    fn percent(&mut self, chance: usize) -> bool {
+    pub fn percent(&mut self, chance: usize) -> bool {
         self.below(100) < chance
     }
-    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+    pub fn pick<T: Clone>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())].clone()
     }
 }
@@ -43,17 +43,17 @@ const LISTS: &[&str] = &[
 const REMOVALS: &[&str] = &["DEL K", "DEL K", "FLUSHALL", "RENAME a b", "RENAME b a"];
 const EXPIRIES: &[&str] = &["EXPIREAT K T", "EXPIREAT K T", "PERSIST K"];
 
-struct History {
-    world: World,
-    rng: Rng,
-    commands: Vec<&'static str>,
-    keys: &'static [&'static str],
+pub struct History {
+    pub world: World,
+    pub rng: Rng,
+    pub commands: Vec<&'static str>,
+    pub keys: &'static [&'static str],
     /// The only region that gets commands.
     writer: Option<u8>,
     /// All regions but two are lost, each while it sends its last command.
-    has_sudden_losses: bool,
+    pub has_sudden_losses: bool,
     /// The regions that evict keys for themselves alone.
-    small: Vec<u8>,
+    pub small: Vec<u8>,
     steps: Vec<String>,
     /// A command has removed these items, which are members with unique names, having seen them.
     removed: BTreeSet<Vec<u8>>,
@@ -63,6 +63,7 @@ struct History {
 impl Drop for History {
     fn drop(&mut self) {
         if std::thread::panicking() {
+            self.note("it has failed".into());
             println!("{}", self.steps.join("\n"));
         }
     }
@@ -70,7 +71,7 @@ impl Drop for History {
 
 impl History {
     /// `commands`: `None` for a random choice of them.
-    fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
+    pub fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
         let mut rng = Rng(SplitMix(seed.wrapping_mul(0xD134_2543_DE82_EF95)));
         let mut drawn = rng.pick(&[STRINGS, RANGES, SETS, HASHES, ZSETS, LISTS]).to_vec();
         for (more, chance) in [
@@ -99,7 +100,7 @@ impl History {
         }
     }
 
-    fn line(&mut self) -> String {
+    pub fn line(&mut self) -> String {
         let (rng, unique) = (&mut self.rng, self.steps.len());
         let words = rng.pick(&self.commands).split(' ').map(|word| match word {
             "K" => rng.pick(self.keys).into(),
@@ -113,7 +114,7 @@ impl History {
         words.collect::<Vec<String>>().join(" ")
     }
 
-    fn command(&mut self, at: u8) -> String {
+    pub fn command(&mut self, at: u8) -> String {
         let members = |world: &World| -> BTreeSet<Vec<u8>> {
             world.sites[&at].primary.maps.0.values().flat_map(|entry| entry.items.keys().cloned()).collect()
         };
@@ -130,7 +131,7 @@ impl History {
     }
 
     /// All links work for a moment, or all but one.
-    fn flow(&mut self) -> String {
+    pub fn flow(&mut self) -> String {
         let pairs = self.world.pairs();
         let slow = self.rng.percent(50).then(|| self.rng.pick(&pairs));
         for _ in 0..1 + self.rng.below(3) {
@@ -146,7 +147,7 @@ impl History {
         format!("all links but {slow:?} work, {forgetting:?} forget, and {summing:?} write sums")
     }
 
-    fn step(&mut self, commands_percent: usize, flows_percent: usize) {
+    pub fn step(&mut self, commands_percent: usize, flows_percent: usize) {
         self.world.now_ms += self.rng.pick(&[0, 1, 5, 20]);
         let (from, to) = self.rng.pick(&self.world.pairs());
         let step = match self.rng.below(30) {
@@ -210,15 +211,17 @@ impl History {
         }
     }
 
-    fn note(&mut self, step: String) {
+    pub fn note(&mut self, step: String) {
         let texts =
             self.world.sites.values().map(|site| self.keys.iter().map(|key| site.primary.maps.text(key)));
         let texts: Vec<Vec<String>> = texts.map(Iterator::collect).collect();
-        self.steps.push(format!("{} ms: {step} {texts:?}", self.world.now_ms));
+        let events =
+            self.world.resyncs.as_mut().map(|all| std::mem::take(&mut all.events)).unwrap_or_default();
+        self.steps.push(format!("{} ms: {step}{events} {texts:?}", self.world.now_ms));
     }
 
     /// Runs a history until all has settled. Returns the lines of the regions that are left, and those of a lost one.
-    fn run(&mut self) -> (Vec<String>, Vec<String>) {
+    pub fn run(&mut self) -> (Vec<String>, Vec<String>) {
         let (commands_percent, flows_percent) = (self.rng.pick(&[15, 30, 50]), self.rng.pick(&[0, 15, 35]));
         let steps = self.rng.pick(&[7, 20, 40]);
         let go_on = |history: &mut History, most: usize| {
@@ -280,7 +283,7 @@ impl History {
     }
 }
 
-fn seeds(count: u64) -> Range<u64> {
+pub fn seeds(count: u64) -> Range<u64> {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let first = number("REGIONS_SEED", 0);
     first..first + number("REGIONS_SEEDS", count)

@@ -3,5 +3,7 @@
 mod commands;
 mod histories;
 mod maps;
+mod restores;
+mod resyncs;
 mod table;
 mod world;

@@ -2,6 +2,7 @@
 
 use super::commands::{Change, LIST, STRING, changes, gap};
 use super::maps::Maps;
+use super::resyncs::{Commands, Resyncs};
 use crate::{
     Batch, Cursor, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Stamp, Tenure,
     WrittenBatch,
@@ -17,24 +18,27 @@ pub struct Copy {
     pub maps: Maps,
     /// The lines that have changed something here.
     pub lines: Vec<String>,
+    /// The commands of all regions whose changes it has for certain.
+    pub known: Commands,
 }
 
 pub struct Site {
     pub members: Members,
     pub primary: Copy,
     /// What a failover goes back to.
-    replica: Copy,
+    pub replica: Copy,
     /// The pieces that the replica has yet to take.
-    pieces: Vec<Vec<u8>>,
+    pub pieces: Vec<Vec<u8>>,
     tenure: Tenure,
-    last_set: LastSet,
+    pub last_set: LastSet,
     /// How far its clock is ahead.
     pub skew_ms: i64,
 }
 
-struct Link {
+pub struct Link {
     cursor: Cursor,
-    on_the_way: VecDeque<Batch>,
+    /// Each with the commands that its receiver has afterwards.
+    pub on_the_way: VecDeque<(Batch, Commands)>,
 }
 
 /// What has happened, so that a test knows that it has tried something.
@@ -53,7 +57,7 @@ pub struct Counts {
 pub struct World {
     pub sites: BTreeMap<u8, Site>,
     /// The connections that are open.
-    links: BTreeMap<(u8, u8), Link>,
+    pub links: BTreeMap<(u8, u8), Link>,
     connections: u64,
     pub now_ms: i64,
     pub counts: Counts,
@@ -61,6 +65,8 @@ pub struct World {
     pub has_loss: bool,
     /// No link leads from one of these regions to one of the others, or back.
     pub cut_off: RegionSet,
+    /// `None`: the slot has no writers.
+    pub resyncs: Option<Resyncs>,
 }
 
 pub fn region(number: u8) -> Region {
@@ -68,7 +74,7 @@ pub fn region(number: u8) -> Region {
 }
 
 impl Site {
-    fn new(members: Members, copy: Copy) -> Site {
+    pub fn new(members: Members, copy: Copy) -> Site {
         let tenure = Tenure::new(&copy.slot.ledger);
         Site {
             members,
@@ -120,6 +126,7 @@ impl World {
             counts: Counts::default(),
             has_loss: false,
             cut_off: RegionSet::default(),
+            resyncs: None,
         }
     }
 
@@ -133,7 +140,7 @@ impl World {
         let others = |from| self.sites.keys().filter(move |to| **to != from).map(move |to| (from, *to));
         self.sites.keys().flat_map(|from| others(*from)).collect()
     }
-    fn now(&self, at: u8) -> WallMs {
+    pub fn now(&self, at: u8) -> WallMs {
         WallMs(START_MS + self.now_ms + self.sites[&at].skew_ms)
     }
 
@@ -141,7 +148,7 @@ impl World {
         self.expire(at);
         let now = self.now(at);
         let Site { primary, members, last_set, .. } = self.site(at);
-        let Copy { slot: SlotLedger { ledger, .. }, maps, lines } = primary;
+        let Copy { slot: SlotLedger { ledger, .. }, maps, lines, .. } = primary;
         let changes = changes(maps, line);
         lines.extend((!changes.is_empty()).then(|| line.to_string()));
         for (key, change) in changes {
@@ -184,7 +191,7 @@ impl World {
         site.primary.slot.ledger.renew_cut(&site.members);
         site.stage();
         site.primary.slot.ledger.forget_passed(records_max);
-        self.counts.forgotten += before - self.sites[&at].primary.slot.ledger.len();
+        self.counts.forgotten += before.saturating_sub(self.sites[&at].primary.slot.ledger.len());
     }
 
     pub fn write_sums(&mut self, at: u8, count_max: usize) {
@@ -247,6 +254,7 @@ impl World {
         let site = Site::new(self.sites[&at].members, Copy { slot, ..file.clone() });
         self.sites.insert(at, site);
         self.links.retain(|(from, to), _| *from != at && *to != at);
+        self.begin_writer(at);
     }
 
     pub fn has_lost_report(&self, at: u8, other: u8) -> bool {
@@ -307,7 +315,8 @@ impl World {
         site.stage();
         let mut slot = std::mem::take(&mut site.replica.slot);
         site.pieces.drain(..).for_each(|piece| slot.take_piece(&piece).unwrap());
-        site.replica = Copy { slot, maps: site.primary.maps.clone(), lines: site.primary.lines.clone() };
+        let Copy { maps, lines, known, .. } = &site.primary;
+        site.replica = Copy { slot, maps: maps.clone(), lines: lines.clone(), known: *known };
     }
     pub fn fail_over(&mut self, at: u8) {
         let site = self.site(at);
@@ -315,6 +324,7 @@ impl World {
         (site.tenure, site.pieces) = (Tenure::new(&site.replica.slot.ledger), Vec::new());
         site.primary = site.replica.clone();
         self.links.retain(|(from, to), _| *from != at && *to != at);
+        self.begin_writer(at);
     }
     pub fn disconnect(&mut self, from: u8, to: u8) {
         self.links.remove(&(from, to));
@@ -332,7 +342,11 @@ impl World {
         if is_cut || !sender.members.others.contains(region(to)) {
             return false;
         }
-        if !self.links.contains_key(&(from, to)) {
+        if self.resyncs.is_some() && !self.links.contains_key(&(from, to)) {
+            if let Some(has_acted) = self.prepare_link(from, to) {
+                return has_acted;
+            }
+        } else if !self.links.contains_key(&(from, to)) {
             let (own, theirs) =
                 (&sender.primary.slot.ledger, receiver.primary.slot.ledger.positions(region(from)));
             if own.needs_refill(&sender.members, region(to), &theirs) {
@@ -344,14 +358,16 @@ impl World {
                 return self.mend(from);
             }
         }
+        let (sender, receiver) = (&self.sites[&from], &self.sites[&to]);
         let connect = || {
             let mut bytes = Vec::new();
             receiver.primary.slot.ledger.positions(region(from)).encode(&mut bytes);
             let positions = Positions::decode(&bytes).unwrap();
             let has_lost_report =
                 sender.primary.slot.ledger.has_lost_report(region(from), region(to), &positions);
-            assert!(!sender.tenure.has_lost(region(from), &positions), "a false alarm");
-            assert!(self.has_loss || !has_lost_report, "a false alarm");
+            let has_lost =
+                sender.tenure.has_lost(region(from), &positions) || has_lost_report && !self.has_loss;
+            assert!(!has_lost || self.resyncs.is_some(), "a false alarm");
             self.connections += 1;
             Link { cursor: Cursor::new(positions, self.connections), on_the_way: VecDeque::new() }
         };
@@ -366,7 +382,11 @@ impl World {
         self.counts.records_sent += batch.records();
         let mut bytes = Vec::new();
         batch.encode(&mut bytes);
-        link.on_the_way.push_back(Batch::decode(&bytes).unwrap());
+        let own = self.resyncs.as_ref().filter(|_| batch.is_last()).map_or(0, |all| all.made_in(from));
+        link.on_the_way.push_back((Batch::decode(&bytes).unwrap(), sender.primary.known & own));
+        if let Some(resyncs) = &mut self.resyncs {
+            resyncs.reported.insert((from, sender.primary.known));
+        }
         let Site { tenure, primary, .. } = self.site(from);
         tenure.claim(&primary.slot.ledger);
         self.replicate(from); // R6
@@ -375,9 +395,16 @@ impl World {
 
     /// False: no batch was on its way. `is_repeated`: it stays on its way, and comes again.
     pub fn deliver(&mut self, from: u8, to: u8, is_repeated: bool) -> bool {
+        if self.deliver_resync(from, to) {
+            return true;
+        }
         let Some(link) = self.links.get_mut(&(from, to)) else { return false };
         let batch = if is_repeated { link.on_the_way.front().cloned() } else { link.on_the_way.pop_front() };
-        let (Some(batch), now) = (batch, self.now(to)) else { return false };
+        batch.is_some_and(|batch| self.take_batch(from, to, batch))
+    }
+
+    pub fn take_batch(&mut self, from: u8, to: u8, (batch, known): (Batch, Commands)) -> bool {
+        let now = self.now(to);
         let Site { primary, tenure, .. } = &self.sites[&to];
         if self.has_loss && tenure.admit_in(region(to), &primary.slot.ledger, &batch) == Err(Refusal::Behind)
         {
@@ -390,6 +417,7 @@ impl World {
         match admitted.and_then(|()| primary.slot.ledger.receive(&mut primary.maps, members, &batch, now)) {
             Ok(received) => {
                 tenure.follow(&batch);
+                primary.known |= known;
                 let of_types = received.conflicts.iter().filter(|conflict| conflict.name.is_none()).count();
                 self.counts.type_conflicts += of_types;
                 self.counts.conflicts += received.conflicts.len() - of_types;
@@ -437,10 +465,12 @@ impl World {
         let mut slot = SlotLedger::default();
         let pieces = from.primary.slot.copy_for_new_region(region(source)).pieces(&[]);
         pieces.iter().for_each(|piece| slot.take_piece(piece).unwrap());
-        let copy = Copy { slot, maps: from.primary.maps.clone(), lines: Vec::new() };
+        let copy =
+            Copy { slot, maps: from.primary.maps.clone(), lines: Vec::new(), known: from.primary.known };
         let others = from.members.others.with(region(source)).without(region(new));
         let members = Members { me: region(new), others, lost: from.members.lost };
         self.sites.insert(new, Site::new(members, copy));
+        self.begin_writer(new);
     }
 
     /// A region is gone with what it had not sent, and with what was on its way.

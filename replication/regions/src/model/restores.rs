@@ -1,0 +1,342 @@
+//! Random histories in which regions start from older files or none, and copies of a region speak for it (R34 to R36).
+//!
+//! The judge knows each command, and which of them each process has had. Regions must end equal. No addition of which a copy is left may be
+//! lost, and none may count twice. Where the rules cannot decide, an operator chooses. A write that two processes have sent may outlast its
+//! removal: that is counted, and must be rare.
+
+use super::histories::{History, seeds};
+use super::maps::Maps;
+use super::resyncs::{Commands, Resyncs};
+use super::world::{Copy, Site, region};
+use crate::{Batch, RegionSet};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Faults {
+    /// Partitions, failovers, and restarts from the newest file.
+    Restarts,
+    /// Also, one region starts from any of its files, or empty.
+    Restores,
+    /// Also, its processes are cut off for a time while another speaks.
+    Copies,
+    /// The same in all regions.
+    Anywhere,
+}
+
+/// Each command that adds has a token of its own. `A` is an amount that tells it in a sum, and `E` an element.
+const JUDGED: [&[&str]; 7] = [
+    &["INCRBY a A"],
+    &["INCRBY a A", "INCRBY a A", "INCRBY a A", "DEL a"],
+    &["HINCRBY a x A", "HINCRBY a x A", "HINCRBY a x A", "HDEL a x"],
+    &["SADD a E"],
+    &["SADD a E", "SADD a E", "SREM a E", "DEL a"],
+    &["RPUSH a E", "LPUSH a E", "LPOP a", "RPOP a"],
+    &["SET a E"],
+];
+/// A sum in base 4 shows an amount that counts twice, and is exact in a float.
+const COMMANDS_MAX: usize = 26;
+
+struct Command {
+    at: u8,
+    adds: bool,
+    /// The tokens that it has taken from the key.
+    removed: Commands,
+    /// It removes what its region has seen, without naming it.
+    is_blind: bool,
+}
+
+struct Story {
+    history: History,
+    faults: Faults,
+    is_judged: bool,
+    commands: Vec<Command>,
+    files: Vec<(u8, Copy)>,
+    /// Processes that run, and that no link reaches.
+    cut_off: Vec<(u8, Site)>,
+    /// Batches of processes that were replaced.
+    late: Vec<(u8, u8, (Batch, Commands))>,
+    has_chosen: bool,
+    /// A removal was undone.
+    is_back: bool,
+}
+
+impl Story {
+    fn new(seed: u64, faults: Faults, commands: Option<&[&'static str]>) -> Story {
+        let mut history = History::new(seed, commands);
+        history.keys = if commands.is_some() { &["a"] } else { history.keys };
+        history.world.use_writers(seed);
+        let files = history.world.numbers().into_iter().map(|at| (at, Copy::default())).collect();
+        let (is_judged, commands, cut_off, late) = (commands.is_some(), Vec::new(), Vec::new(), Vec::new());
+        Story {
+            history,
+            faults,
+            is_judged,
+            commands,
+            files,
+            cut_off,
+            late,
+            has_chosen: false,
+            is_back: false,
+        }
+    }
+
+    fn run(&mut self) {
+        for _ in 0..self.history.rng.pick(&[20, 50, 100]) {
+            let at = self.history.rng.pick(&self.history.world.numbers());
+            match self.history.rng.below(100) {
+                0..25 => self.command(at),
+                25..31 => self.save(at),
+                31..35 => self.partition(at),
+                35..43 => self.start(if self.faults == Faults::Anywhere { at } else { 0 }),
+                43..45 => self.deliver_late(),
+                45..50 => {
+                    self.history.world.settle(true);
+                    self.history.world.write_sums(at, usize::MAX);
+                    self.history.note(format!("all settles, and {at} writes sums"));
+                }
+                _ => self.history.step(0, 35),
+            }
+        }
+        self.history.world.cut(RegionSet::default());
+        self.settle();
+    }
+
+    fn command(&mut self, at: u8) {
+        if !self.is_judged {
+            let step = self.history.command(at);
+            return self.history.note(step);
+        }
+        let number = self.commands.len();
+        if number == COMMANDS_MAX {
+            return;
+        }
+        let (before, line) = (self.tokens_at(at), self.history.line());
+        let present = Vec::from_iter((0..number).filter(|token| has(before, *token)));
+        let element = match line.starts_with("SREM") {
+            true if present.is_empty() => return,
+            true => self.history.rng.pick(&present),
+            false => number,
+        };
+        let line =
+            line.replace(" A", &format!(" {}", 1u64 << (2 * number))).replace(" E", &format!(" e{element}"));
+        self.history.world.run(at, &line);
+        let (after, is_blind) = (self.tokens_at(at), line.contains("DEL") || line.starts_with("SET"));
+        self.commands.push(Command { at, adds: has(after, number), removed: before & !after, is_blind });
+        self.history.world.site(at).primary.known |= 1 << number;
+        *self.history.world.resyncs().made.entry(at).or_default() |= 1 << number;
+        self.history.note(format!("command {number}: {line} in {at}"));
+    }
+
+    fn save(&mut self, at: u8) {
+        self.files.push((at, self.history.world.site(at).primary.clone()));
+        self.history.note(format!("{at} saves file {}", self.files.len() - 1));
+    }
+
+    fn partition(&mut self, at: u8) {
+        let cut_off = if self.history.rng.percent(50) {
+            RegionSet::default().with(region(at))
+        } else {
+            RegionSet::default()
+        };
+        self.history.world.cut(cut_off);
+        self.history.note(format!("{cut_off:?} are cut off"));
+    }
+
+    /// Another process speaks for a region.
+    fn start(&mut self, at: u8) {
+        let History { world, rng, .. } = &mut self.history;
+        self.late.extend(world.take_in_flight(at).into_iter().map(|(to, batch)| (at, to, batch)));
+        let waiting = self.cut_off.iter().position(|(own, _)| *own == at).filter(|_| rng.percent(50));
+        if let Some(place) = waiting {
+            std::mem::swap(&mut self.cut_off[place].1, world.site(at));
+            world.links.retain(|(from, to), _| *from != at && *to != at);
+            return self.history.note(format!("another process of {at} is reached again"));
+        }
+        let files = Vec::from_iter((0..self.files.len()).filter(|file| self.files[*file].0 == at));
+        let file = (self.faults > Faults::Restarts && rng.percent(80)).then(|| rng.pick(&files));
+        let copy = file.map_or_else(|| world.site(at).primary.clone(), |file| self.files[file].1.clone());
+        if self.faults >= Faults::Copies && rng.percent(40) {
+            let members = world.site(at).members;
+            self.cut_off.push((at, std::mem::replace(world.site(at), Site::new(members, Copy::default()))));
+        }
+        world.restore(at, &copy);
+        world.site(at).skew_ms = rng.pick(&[0, 0, 300, -300]);
+        self.history.note(format!("{at} starts from file {file:?}"));
+    }
+
+    fn deliver_late(&mut self) {
+        if !self.late.is_empty() {
+            let (from, to, batch) = self.late.remove(0);
+            self.history.world.take_batch(from, to, batch);
+            self.history.note(format!("a batch of a former process of {from} arrives at {to}"));
+        }
+    }
+
+    /// Links that have stopped go on when one side has yielded.
+    fn settle(&mut self) {
+        for _ in 0..10 {
+            self.history.world.resyncs().stopped.clear();
+            self.history.world.settle(true);
+            self.history.note("all links work".into());
+            let stopped = std::mem::take(&mut self.history.world.resyncs().stopped);
+            // The operator keeps the data of the lowest region, so that the choices agree.
+            let choice = |(at, other): &(u8, u8)| match stopped.contains(&(*other, *at)) {
+                true => (*at.max(other), *at.min(other)),
+                false => (*at, *other),
+            };
+            let Some((at, other)) = stopped.iter().map(choice).min_by_key(|(_, other)| *other) else {
+                return self.end();
+            };
+            assert!(self.faults > Faults::Restarts, "an operator is needed although no file was old");
+            self.history.world.yield_to(at, other);
+            self.history.note(format!("{at} yields to {other}"));
+            self.has_chosen = true;
+        }
+        panic!("the operator has chosen again and again");
+    }
+
+    fn end(&mut self) {
+        let world = &mut self.history.world;
+        world.numbers().into_iter().for_each(|at| world.recall_all(at));
+        world.settle(true);
+        world.agreed();
+        for at in world.numbers() {
+            world.write_sums(at, usize::MAX);
+            world.settle(true);
+        }
+        for ledger in world.sites.values().map(|site| &site.primary.slot.ledger) {
+            assert!(ledger.is_empty() && !ledger.is_pending(), "{ledger:?}");
+        }
+        self.history.note("all has settled".into());
+        if self.is_judged {
+            self.is_back = self.judge();
+            assert!(!self.is_back || self.faults > Faults::Restarts, "an addition that was removed is back");
+        }
+    }
+
+    fn tokens_at(&self, at: u8) -> Commands {
+        tokens(&self.history.world.sites[&at].primary.maps)
+    }
+
+    /// Returns whether an addition is back that a command has removed.
+    fn judge(&self) -> bool {
+        let (world, shown) = (&self.history.world, tokens(self.history.world.agreed()));
+        if self.has_chosen {
+            return false;
+        }
+        let left = world.sites.values().fold(0, |all, site| all | site.primary.known);
+        let numbered = || self.commands.iter().enumerate();
+        let reported = &world.resyncs.as_ref().unwrap().reported;
+        // Whether another process of a command's region has confirmed a token without that command.
+        let was_confirmed = |token: usize, (number, command): (usize, &Command)| {
+            let is_so = |(at, known): &(u8, Commands)| {
+                *at == command.at && has(*known, token) && !has(*known, number)
+            };
+            self.faults > Faults::Restarts && reported.iter().any(is_so)
+        };
+        // Idle keys have no stamps. So the DEL or SET of a restored region also takes what that region had confirmed.
+        let may_have_taken = |token: usize, other: (usize, &Command)| {
+            has(other.1.removed, token) || other.1.is_blind && was_confirmed(token, other)
+        };
+        let is_register = self.history.commands == ["SET a E"];
+        for (token, _) in numbered().filter(|(token, command)| command.adds && has(left, *token)) {
+            // Of concurrent SETs one stays.
+            let is_there = if is_register { shown != 0 } else { has(shown, token) };
+            assert!(
+                is_there || numbered().any(|other| may_have_taken(token, other)),
+                "command {token} is lost"
+            );
+        }
+        // The sum of a counter is a write, and may be later than the removal of a restored region.
+        let is_counter = self.history.commands[0].contains("INCRBY");
+        numbered().filter(|(number, _)| has(left, *number)).any(|remover| {
+            let mut back = (0..COMMANDS_MAX).filter(|token| has(remover.1.removed & shown, *token));
+            back.any(|token| !is_counter || !was_confirmed(token, remover))
+        })
+    }
+}
+
+fn has(commands: Commands, number: usize) -> bool {
+    commands >> number & 1 == 1
+}
+
+/// The commands whose additions the key `a` shows. Panics if it shows one twice.
+fn tokens(maps: &Maps) -> Commands {
+    let (text, mut all) = (maps.text("a"), Vec::new());
+    for word in text.split(' ').map(|word| word.trim_start_matches("x=")).filter(|word| *word != "-") {
+        match word.strip_prefix('e') {
+            Some(number) => all.push(number.parse().unwrap()),
+            None => {
+                let sum: u64 = word.parse().unwrap();
+                all.extend(
+                    (0..32).flat_map(|token| std::iter::repeat_n(token, (sum >> (2 * token) & 3) as usize)),
+                );
+            }
+        }
+    }
+    assert_eq!(BTreeSet::from_iter(&all).len(), all.len(), "{text} has an addition twice");
+    all.iter().map(|token| 1 << token).sum()
+}
+
+/// `known`: seeds that once failed.
+fn run_all(faults: Faults, known: &[u64]) {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for seed in seeds(2000).chain(known.iter().copied()) {
+        let mut story = Story::new(seed, faults, JUDGED.get(seed as usize % (JUDGED.len() + 3)).copied());
+        story.run();
+        let Resyncs { partial, full, .. } = *story.history.world.resyncs();
+        let (chosen, back) = (story.has_chosen.into(), story.is_back.into());
+        for (name, count) in
+            [("histories", 1), ("partial", partial), ("full", full), ("chosen", chosen), ("back", back)]
+        {
+            *counts.entry(name).or_default() += count;
+        }
+    }
+    println!("{faults:?}: {counts:?}");
+    let histories = counts["histories"];
+    match faults {
+        Faults::Restarts => assert_eq!(counts["full"], 0),
+        _ => assert!(counts["full"] >= histories / 4, "{counts:?}"),
+    }
+    assert!(counts["chosen"] <= 2 + histories / 50 && counts["back"] <= 2 + histories / 2000, "{counts:?}");
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_after_restarts_without_a_full_resync_or_an_operator() {
+    run_all(Faults::Restarts, &[7269, 10_128, 62_060, 67_100]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_after_one_region_is_restored() {
+    run_all(
+        Faults::Restores,
+        &[1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367],
+    );
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_after_copies_have_spoken() {
+    run_all(Faults::Copies, &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_after_restores_and_copies_in_all_regions() {
+    run_all(Faults::Anywhere, &[1300, 13_424, 21_995, 23_916, 24_430, 37_710]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_while_regions_join_evict_and_are_lost() {
+    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168]) {
+        let mut history = History::new(seed, None);
+        history.world.use_writers(seed);
+        history.has_sudden_losses = seed % 3 == 0;
+        history.small = if seed % 4 == 0 { vec![1] } else { Vec::new() };
+        history.run();
+        assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
+    }
+}

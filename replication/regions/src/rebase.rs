@@ -1,0 +1,507 @@
+//! Merges a full resync (R36). The slot takes the sender's values and records, and merges the changes onto them that only it has.
+//!
+//! A value without a record has no stamp. It is taken from the sender, since that has all which this slot has settled, and more. The lineages
+//! say which of this slot's records the sender has had. Where they cannot, nothing is merged until an operator has chosen.
+
+use crate::address::{Address, OwnedAddress, Part};
+use crate::item::{Counter, Item, Version};
+use crate::ledger::decode_expiry;
+use crate::lineage::{History, Presence, WriterId};
+use crate::ranges::{time_of, top_of};
+use crate::receive::Merge;
+use crate::records::Records;
+use crate::resync::{Resync, ResyncRefusal};
+use crate::send::without_patches;
+use crate::totals::Totals;
+use crate::{Kind, Members, Received, Region, RegionLedger, RegionSet, Stamp, Values};
+use proto::WallMs;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One key as the sender has it.
+#[derive(Default)]
+struct SentKey<'a> {
+    kind: Option<Kind>,
+    /// The values that its keyspace shows, by name.
+    items: BTreeMap<&'a [u8], Vec<u8>>,
+    expiry_ms: Option<i64>,
+    records: BTreeMap<(Part, &'a [u8]), &'a Item>,
+}
+
+/// Tells the records of this slot that the sender lacks from those that it has had.
+struct Sieve<'a> {
+    own: &'a History,
+    theirs: &'a History,
+    /// What is not known counts as had.
+    yields: bool,
+}
+
+type OwnRecords = Vec<(OwnedAddress, Item)>;
+
+impl RegionLedger {
+    pub(crate) fn rebase(
+        &mut self,
+        (values, keys): (&mut dyn Values, &[Vec<u8>]),
+        members: &Members,
+        (history, resync): (&History, &Resync),
+        now: WallMs,
+    ) -> Result<Received, ResyncRefusal> {
+        let (me, evicted) = (members.me, &resync.full.as_ref().expect("it is full").evicted);
+        let yields = self.progress.writers.as_ref().is_some_and(|own| own.yields_to.contains(resync.from));
+        let sieve = Sieve { own: history, theirs: &resync.history, yields };
+        let (mut sent, mut news) = (sent_keys(resync, values), BTreeMap::new());
+        let mut patched = BTreeSet::new();
+        for (key, records) in self.records_by_key(values) {
+            let has_ranges = records.iter().any(|(address, _)| matches!(address.get().part, Part::Range(_)));
+            let theirs = sent.get(&key[..]);
+            let own = sieve.news(records, theirs.unwrap_or(&SentKey::default()), values, now);
+            let own = own.ok_or_else(|| ResyncRefusal::Undecided(key.clone()))?;
+            if !own.is_empty() {
+                patched.extend(has_ranges.then(|| key.clone()));
+                news.insert(key, own);
+            }
+        }
+        // Nothing is refused from here on.
+        let is_kept = |key: &[u8]| {
+            evicted.contains(key) || news.get(key).is_some_and(|own| is_prolonged(own, sent.get(key)))
+        };
+        let kept = BTreeSet::from_iter(keys.iter().filter(|key| is_kept(key)).cloned());
+        let forked = self.take_progress(members, (history, resync));
+        self.records = Records::default();
+        for key in Vec::from_iter(self.evicted_keys().map(<[u8]>::to_vec)) {
+            let is_idle = |theirs: &SentKey<'_>| theirs.records.is_empty() && !news.contains_key(&key);
+            match sent.get(&key[..]).filter(|theirs| is_idle(theirs)) {
+                Some(SentKey { kind: Some(kind), expiry_ms, .. }) => {
+                    self.note_evicted(&key, *kind, *expiry_ms);
+                    sent.remove(&key[..]);
+                }
+                _ if evicted.contains(&key) => {}
+                _ => self.note_kept(&key),
+            }
+        }
+        for key in keys.iter().filter(|key| !sent.contains_key(&key[..]) && !kept.contains(*key)) {
+            show(values, key, &SentKey::default(), me, now);
+        }
+        for (key, theirs) in sent.iter().filter(|(key, _)| !kept.contains(**key)) {
+            show(values, key, theirs, me, now);
+        }
+        let (mut incoming, clock) = (Vec::new(), self.progress.clock());
+        for (address, item) in &resync.records {
+            match kept.contains(address.get().key) {
+                true if item.changes.iter().next().is_some() => {
+                    incoming.push((
+                        address.clone(),
+                        without_patches(std::borrow::Cow::Borrowed(item)).into_owned(),
+                    ));
+                }
+                true => {}
+                false => self.restore(Some(clock), address.get(), item.clone()),
+            }
+        }
+        for (key, records) in news {
+            if sent.get(&key[..]).is_none_or(|theirs| theirs.kind.is_none())
+                && !kept.contains(&key)
+                && !self.has_evicted(&key)
+            {
+                let stamp = self.progress.next_stamp(me, WallMs(0));
+                self.send_kept_expiry(&key, stamp);
+            }
+            for (address, item) in self.lifted(records, sent.get(&key[..]), resync, (values, me)) {
+                match kept.contains(&key) {
+                    true => self.restore(Some(self.progress.clock()), address.get(), item),
+                    false => incoming.push((address, item)),
+                }
+            }
+        }
+        let mut records = Vec::from_iter(incoming.iter().map(|(address, item)| (address.get(), item)));
+        let received = self.merge(values, me, &mut records, history.cut, now);
+        for key in &patched {
+            // Another region may have the same version with other ranges on top of it.
+            if let Some(kind @ Kind::Whole(_)) = values.kind(key) {
+                self.write(values, me, now).note_write(Address::item(key, kind, b""));
+            }
+        }
+        self.repeat_changes_of(forked, me);
+        let writers = self.writers_mut();
+        (writers.lacks_keys, writers.fully_synced) =
+            (!evicted.is_empty(), writers.fully_synced.with(resync.from));
+        // Another region may have got a change of this writer that was dropped here. Its next resync brings that back.
+        writers.synced = RegionSet::default();
+        Ok(Received { has_written: true, ..received })
+    }
+
+    fn records_by_key(&self, values: &dyn Values) -> BTreeMap<Vec<u8>, OwnRecords> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (address, record) in self.all_records() {
+            let item = self.state_of(address, Some(without_patches(record)), values);
+            all.entry(address.key.to_vec()).or_default().push((OwnedAddress::new(address), item));
+        }
+        all
+    }
+
+    /// Takes the sender's cut, positions and lineages. Returns the regions whose positions may hide changes that one side has lacked.
+    fn take_progress(&mut self, members: &Members, (history, resync): (&History, &Resync)) -> RegionSet {
+        let (mut forked, yields) = (RegionSet::default().with(members.me), self.writers_mut().yields_to);
+        let yields = yields.contains(resync.from);
+        self.progress.observe(resync.clock);
+        self.progress.take_cut(resync.history.cut);
+        for (region, theirs) in resync.history.lineages.0.iter().filter(|(region, _)| **region != members.me)
+        {
+            let mut own = history.lineages.of(*region).clone();
+            let accepted = own.accepted();
+            if own.confirmed != theirs.confirmed || yields {
+                forked = forked.with(*region);
+            }
+            if yields {
+                own = theirs.clone();
+            } else {
+                own.follow(theirs);
+            }
+            // A pending writer has not had a resync with this cut yet.
+            own.pending = match own.pending.or(theirs.pending) {
+                _ if *region == resync.from && own.confirmed == resync.writer => None,
+                _ if *region == resync.from && accepted == resync.writer => Some(accepted),
+                pending => pending.map(|_| WriterId::NOBODY),
+            };
+            self.progress.set_position(*region, own.until(own.confirmed));
+            *self.writers_mut().lineage(*region) = own;
+        }
+        if yields {
+            let (id, clock) = (self.progress.writer(), self.progress.clock());
+            let (own, theirs) = (history.lineages.of(members.me), resync.history.lineages.of(members.me));
+            *self.writers_mut().lineage(members.me) = own.given_up_for(theirs, id, clock);
+        }
+        forked
+    }
+
+    /// The records of one key as changes of this writer. Each stands above all that some region may have forgotten.
+    fn lifted(
+        &mut self,
+        mut records: OwnRecords,
+        sent: Option<&SentKey<'_>>,
+        resync: &Resync,
+        (values, me): (&dyn Values, Region),
+    ) -> OwnRecords {
+        let is_range = |address: &OwnedAddress| matches!(address.get().part, Part::Range(_));
+        records.sort_by_key(|(address, item)| is_range(address).then_some(item.version));
+        for (address, item) in &mut records {
+            let (Address { part, name, .. }, stamp) =
+                (address.get(), self.progress.next_stamp(me, WallMs(0)));
+            let shown = sent.filter(|sent| sent.kind.map(Part::Item) == Some(part));
+            let union = match (part, &item.value, shown.and_then(|sent| sent.items.get(name))) {
+                (Part::Item(kind), Some(own), Some(theirs)) if item.version != Version::default() => {
+                    values.union(kind, own, theirs)
+                }
+                _ => None,
+            };
+            if union.is_some() {
+                item.write(Version::written(stamp), union, stamp);
+            } else if is_range(address) {
+                // Ranges keep their order only if all get new stamps.
+                item.write(Version::written(stamp), item.value.clone(), stamp);
+            } else {
+                let theirs = sent.and_then(|sent| sent.records.get(&(part, name)));
+                self.lifted_version(item.version, theirs.copied(), resync, me).give_to(item, stamp);
+            }
+        }
+        records
+    }
+
+    /// A version up to a cut would win where the item's record is forgotten, and lose where it is not. A removal at that cut would also
+    /// take a write that it has not seen.
+    fn lifted_version(
+        &mut self,
+        version: Version,
+        theirs: Option<&Item>,
+        resync: &Resync,
+        me: Region,
+    ) -> Version {
+        let cut = resync.history.cut;
+        let has_lost = |theirs: &Item| {
+            let is_later = theirs.version.stamp > cut && theirs.is_written;
+            theirs.version >= version
+                && (theirs.version.stamp == version.stamp && !version.is_removed() || is_later)
+        };
+        if version == Version::default() || theirs.is_some_and(has_lost) {
+            version
+        } else if version.is_removed() {
+            Version { stamp: version.stamp.max(cut), ..version }
+        } else if version.stamp <= resync.has_all {
+            let stamp = resync.has_all.next(me, WallMs(0)).plus(self.progress.writer().offset());
+            self.progress.observe(stamp);
+            Version { stamp, turns: if version.is_retimed() { version.turns } else { 0 }, reviver: Some(me) }
+        } else {
+            version
+        }
+    }
+
+    /// Before a partial resync. Another region may have a later cut than its sender.
+    pub(crate) fn lift_late_writes(&mut self, history: &History, resync: &Resync, me: Region) {
+        let is_late = |address: &Address<'_>, item: &Item| {
+            matches!(address.part, Part::Item(Kind::Collection(_)))
+                && item.is_written
+                && item.version.stamp.region() == me
+                && item.version.stamp <= resync.has_all
+                && resync.history.presence(history, item.made_at()) != Presence::Present
+        };
+        let late = self.all_records().filter(|(address, item)| is_late(address, item));
+        for (address, version) in
+            Vec::from_iter(late.map(|(own, item)| (OwnedAddress::new(own), item.version)))
+        {
+            let (version, stamp) =
+                (self.lifted_version(version, None, resync, me), self.progress.next_stamp(me, WallMs(0)));
+            self.change(address.get(), |item| version.give_to(item, stamp));
+        }
+    }
+}
+
+impl Version {
+    /// `stamp`: of the change that does so. A write that is lifted keeps its own stamp as its origin.
+    fn give_to(self, item: &mut Item, stamp: Stamp) {
+        let write = if item.is_lifted() { item.origin } else { item.version.stamp };
+        item.repeat(stamp);
+        item.origin = match self {
+            _ if self == Version::default() => Stamp::default(),
+            _ if self.is_removed() || self == item.version && write == self.stamp => stamp,
+            _ => write,
+        };
+        item.version = self;
+    }
+}
+
+impl Item {
+    fn is_lifted(&self) -> bool {
+        let Version { stamp, reviver, .. } = self.version;
+        !self.version.is_removed()
+            && reviver == Some(stamp.region())
+            && (Stamp::default()..stamp).contains(&self.origin)
+            && self.origin != Stamp::default()
+    }
+}
+
+impl Merge<'_> {
+    /// Merges two states if one removes a write that the other has lifted since. The removal holds. False: nothing has changed.
+    pub(crate) fn undo_lift(&mut self, own: &mut Item, other: &Item) -> bool {
+        let (winner, loser) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
+        // The removal may have been lifted too.
+        let (write, removed) = (winner.origin, loser.version.stamp);
+        let has_seen =
+            removed >= write && (removed != removed.closed() || loser.changes.of(write.region()) >= write);
+        if !winner.is_lifted() || !loser.is_removed_by_command() || !has_seen {
+            return false;
+        }
+        own.merge(other);
+        // Not `Item::remove`, which would take the increments that the command has not seen.
+        let stamp = self.write.stamp();
+        (own.version, own.value, own.is_written) = (own.version.removed(Stamp::default()), None, false);
+        own.changes.set(self.write.me, stamp);
+        own.origin = stamp;
+        true
+    }
+}
+
+fn sent_keys<'a>(resync: &'a Resync, values: &dyn Values) -> BTreeMap<&'a [u8], SentKey<'a>> {
+    let mut keys = BTreeMap::<_, SentKey<'_>>::new();
+    let idle = resync.full.iter().flat_map(|full| &full.idle).map(|own| (own, false));
+    for ((address, item), has_record) in resync.records.iter().map(|own| (own, true)).chain(idle) {
+        let Address { key, part, name } = address.get();
+        let sent = keys.entry(key).or_default();
+        if has_record {
+            sent.records.insert((part, name), item);
+        }
+        match part {
+            Part::Expiry if !has_record => sent.expiry_ms = decode_expiry(item.value.as_deref()),
+            Part::Item(kind) if sent.kind.is_none_or(|own| own == kind) => {
+                if let Some(value) = item.shown(kind, values) {
+                    sent.kind = Some(kind);
+                    sent.items.insert(name, value);
+                }
+            }
+            _ => {}
+        }
+    }
+    keys
+}
+
+/// Whether this slot has given a key a new expiry time, and the key has expired at the sender. It must keep its items to refuse that (R14).
+fn is_prolonged(own: &OwnRecords, theirs: Option<&SentKey<'_>>) -> bool {
+    let has_expired = |((part, _), item): (&(Part, &[u8]), &&Item)| {
+        matches!(part, Part::Clear(_) | Part::Item(Kind::Whole(_)))
+            && item.version.is_removed()
+            && item.expired.is_some()
+    };
+    own.iter().any(|(address, item)| address.get().part == Part::Expiry && item.is_written)
+        && theirs.is_some_and(|theirs| theirs.kind.is_none() && theirs.records.iter().any(has_expired))
+}
+
+/// Makes a key what it is at the sender, and leaves no record.
+fn show(values: &mut dyn Values, key: &[u8], theirs: &SentKey<'_>, me: Region, now: WallMs) {
+    let (mut scratch, mut changes) = (RegionLedger::default(), Vec::new());
+    let stamp = scratch.progress.next_stamp(me, now);
+    let removal = || {
+        let mut item = Item::default();
+        item.remove(stamp, None, stamp);
+        item
+    };
+    let own = values.kind(key);
+    if let Some(kind) = own.filter(|own| Some(*own) != theirs.kind) {
+        let is_whole = matches!(kind, Kind::Whole(_));
+        let address = if is_whole { Address::item(key, kind, b"") } else { Address::clear(key, kind) };
+        RegionLedger::default().merge(values, me, &mut [(address, &removal())], Stamp::default(), now);
+    }
+    let Some(kind) = theirs.kind else { return };
+    let names = if own == Some(kind) { values.names(key) } else { Vec::new() };
+    for name in names.iter().filter(|name| !theirs.items.contains_key(&name[..])) {
+        changes.push((Address::item(key, kind, name), removal()));
+    }
+    for (name, value) in &theirs.items {
+        if own != Some(kind) || values.get(key, name).as_ref() != Some(value) {
+            changes.push((Address::item(key, kind, name), Item::written(stamp, Some(value.clone()))));
+        }
+    }
+    if !changes.is_empty() || values.expiry(key) != theirs.expiry_ms {
+        changes.push((
+            Address::expiry(key),
+            Item::written(stamp, crate::ledger::encode_expiry(theirs.expiry_ms)),
+        ));
+    }
+    let mut records = Vec::from_iter(changes.iter().map(|(address, item)| (*address, item)));
+    scratch.merge(values, me, &mut records, Stamp::default(), now);
+}
+
+impl Sieve<'_> {
+    /// Of the records of one key, what the sender lacks. `None`: that cannot be said.
+    fn news(
+        &self,
+        records: OwnRecords,
+        theirs: &SentKey<'_>,
+        values: &dyn Values,
+        now: WallMs,
+    ) -> Option<OwnRecords> {
+        // The sender knows better when the key expires, unless this slot has set that time.
+        let lives_there = theirs.kind.is_some() && theirs.expiry_ms.is_none_or(|at_ms| at_ms > now.0);
+        let is_by_old_time =
+            |item: &Item| item.expired.is_some_and(|time| self.of(time) != Presence::Missing);
+        let is_replaced = records.iter().any(|(address, item)| {
+            matches!(address.get().part, Part::Clear(_) | Part::Item(Kind::Whole(_)))
+                && item.version.is_removed()
+                && !is_by_old_time(item)
+                && self.of_version(item) == Presence::Missing
+        });
+        let whole =
+            records.iter().find(|(address, _)| matches!(address.get().part, Part::Item(Kind::Whole(_))));
+        let whole_time = whole.map(|(_, whole)| time_of(whole)).unwrap_or_default();
+        let mut news = Vec::new();
+        for (address, mut item) in records {
+            let Address { part, name, .. } = address.get();
+            let record = theirs.records.get(&(part, name)).copied();
+            let is_void = match part {
+                Part::Range(_) => top_of(&item) < whole_time,
+                Part::Expiry => item.version.is_removed() && lives_there && !is_replaced,
+                _ => item.version.is_removed() && lives_there && is_by_old_time(&item),
+            };
+            let is_new = !is_void
+                && match self.of_version(&item) {
+                    Presence::Missing => true,
+                    Presence::Present => false,
+                    Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,
+                    Presence::Unknown if theirs.shows(address.get(), &item) => false,
+                    Presence::Unknown => return None,
+                };
+            let is_void = is_void || !is_new && item.version.is_revived();
+            self.keep_new_increments(&mut item, (part, is_new, is_void), record, values)?;
+            if is_new || item.counter.is_some() {
+                news.push((address, item));
+            }
+        }
+        Some(news)
+    }
+
+    /// Leaves an item with the totals that the sender lacks. Without `is_new` its version goes, and the other totals go into its value.
+    fn keep_new_increments(
+        &self,
+        item: &mut Item,
+        (part, is_new, is_void): (Part, bool, bool),
+        theirs: Option<&Item>,
+        values: &dyn Values,
+    ) -> Option<()> {
+        let mut settled = item.clone();
+        let (Some(counter), Part::Item(kind)) = (item.counter.take(), part) else { return Some(()) };
+        let mut new = Counter::default();
+        let (mut old, no_totals) = (Totals::default(), Totals::default());
+        let their_totals =
+            theirs.and_then(|item| item.counter.as_ref()).map_or(&no_totals, |theirs| &theirs.totals);
+        for (region, total) in counter.totals.iter() {
+            let presence = |stamp| self.settle(self.theirs.lineages.of(region).presence(total.writer, stamp));
+            let seen = counter.seen.like(region, total).filter(|seen| seen.first == total.first);
+            let is_recorded =
+                their_totals.like(region, total).is_some_and(|theirs| theirs.first == total.first);
+            let is_had = match presence(total.last) {
+                // A counter that is never idle has totals of writers that all have dropped.
+                Presence::Unknown => self.own.lineages.of(region).lacks(total.writer),
+                known => known == Presence::Present,
+            };
+            let is_replaced = is_new
+                && seen
+                    .is_some_and(|seen| presence(seen.last) == Presence::Missing || seen.last == total.last);
+            if is_recorded || !is_had && (presence(total.first) == Presence::Missing || is_replaced) {
+                new.totals.set(region, total);
+                if let Some(seen) =
+                    seen.filter(|seen| is_new || !is_void && presence(seen.last) == Presence::Missing)
+                {
+                    new.seen.set(region, seen);
+                }
+            } else if is_had || self.yields {
+                old.set(region, total);
+            } else {
+                // The sender has settled a part of this total, and it is not known how much.
+                return None;
+            }
+        }
+        if let Some(counter) = &mut settled.counter {
+            counter.totals = old;
+        }
+        if !is_new {
+            (item.version, item.expired, item.value) =
+                (Version::default(), None, settled.shown(kind, values));
+            item.is_written = item.value.is_some();
+        } else if settled.added().is_some() && !item.version.is_removed() {
+            // They are in the sender's value, which this write replaces.
+            item.value = settled.shown(kind, values);
+        }
+        item.counter = (new.totals != no_totals).then(|| Box::new(new));
+        Some(())
+    }
+
+    fn of_version(&self, item: &Item) -> Presence {
+        match item.version.reviver {
+            _ if item.version == Version::default() => Presence::Present,
+            Some(_) if item.is_lifted() && self.theirs.has_for_certain(self.own, item.origin) => {
+                Presence::Present
+            }
+            Some(lifter) if item.is_lifted() => self.of(item.changes.of(lifter)),
+            _ => self.of(item.made_at()),
+        }
+    }
+
+    fn of(&self, change: Stamp) -> Presence {
+        self.settle(self.theirs.presence(self.own, change))
+    }
+    fn settle(&self, presence: Presence) -> Presence {
+        if self.yields && presence == Presence::Unknown { Presence::Present } else { presence }
+    }
+}
+
+impl SentKey<'_> {
+    /// Whether the sender has what a version says, so that it does not matter whether it has had that version.
+    fn shows(&self, address: Address<'_>, item: &Item) -> bool {
+        match address.part {
+            Part::Item(kind) if self.kind == Some(kind) => {
+                self.items.get(address.name) == item.value.as_ref()
+            }
+            Part::Item(_) => item.value.is_none(),
+            Part::Clear(kind) => self.kind != Some(kind),
+            Part::Expiry => self.expiry_ms == decode_expiry(item.value.as_deref()),
+            Part::Range(_) => false,
+        }
+    }
+}

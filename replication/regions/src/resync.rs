@@ -1,0 +1,289 @@
+//! What each other region sends a new writer of a slot before its first batch (R35, R36).
+//!
+//! A *partial* resync has the records with changes of the writer's own region that the writer may lack. A *full* resync has all records and
+//! all values, for a writer that lacks something of which the sender has no record any more (`rebase.rs`). The slot serves meanwhile.
+//!
+//! Invariant: a resync is merged at once or not at all, and a change keeps its version. Only its mark for sending is new.
+
+use crate::address::{Address, OwnedAddress, Part};
+use crate::item::{Item, Version};
+use crate::ledger::encode_expiry;
+use crate::lineage::{History, WriterId};
+use crate::send::without_patches;
+use crate::wire::{Damaged, In, Out, require, without_checksum};
+use crate::{Kind, Members, Positions, Received, Region, RegionLedger, RegionSet, Stamp, Values};
+use proto::WallMs;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+/// See the module's head.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Debug)]
+pub struct Resync {
+    pub(crate) from: Region,
+    pub(crate) writer: WriterId,
+    /// The writer that it is for.
+    to: WriterId,
+    pub(crate) clock: Stamp,
+    /// The sender has the changes of all regions up to here, so no cut is above it.
+    pub(crate) has_all: Stamp,
+    pub(crate) history: History,
+    /// In the order of the sender's log.
+    pub(crate) records: Vec<(OwnedAddress, Item)>,
+    /// `None`: it is partial.
+    pub(crate) full: Option<Keys>,
+}
+
+/// The sender's keyspace.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Keys {
+    /// The items that have no record, and all expiry times.
+    pub idle: Vec<(OwnedAddress, Item)>,
+    pub evicted: BTreeSet<Vec<u8>>,
+}
+
+/// Why a resync was not merged. Nothing has changed.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ResyncRefusal {
+    /// The slot has changed since it has named its positions. The sender is to ask for them again.
+    Outdated,
+    /// It is not known whether the sender's value of this key has a change of this slot in it. See [`RegionLedger::yield_to`].
+    Undecided(Vec<u8>),
+}
+
+#[doc(hidden)]
+impl RegionLedger {
+    /// For [`crate::Step::Resync`]. From now on the slot takes the batches of that writer alone, which must survive a failover before
+    /// the resync leaves. `keys` lists all keys of the slot.
+    pub fn resync(
+        &mut self,
+        (values, keys): (&dyn Values, &dyn Fn() -> Vec<Vec<u8>>),
+        members: &Members,
+        to: Region,
+        theirs: &Positions,
+    ) -> Resync {
+        let standing = theirs.standing.as_ref().expect("it has writers");
+        let pending = standing.pending.as_ref().expect("its writer is pending");
+        let mut history = self.history(members);
+        let is_full = !pending.history.covers(&history) || pending.lacks_keys || pending.yields;
+        let shared = match history.lineages.of(to) {
+            // The changes of a writer that was never confirmed may stand below the position.
+            own if own.pending.is_some() => pending.history.cut,
+            own => pending.history.lineages.of(to).reach_in(own).max(pending.history.cut),
+        };
+        let mut records = Vec::new();
+        for (address, record) in self.all_records() {
+            if is_full {
+                records.push((OwnedAddress::new(address), self.with_value(address, record, values)));
+            } else if record.changes.of(to) > shared {
+                let item = self.state_of(address, Some(without_patches(record)), values);
+                records.push((OwnedAddress::new(address), item));
+            }
+        }
+        let mut accepting = history.lineages.of(to).clone();
+        accepting.accept(pending.history.lineages.of(to));
+        history.lineages.0.insert(to, accepting.clone());
+        *self.writers_mut().lineage(to) = accepting;
+        self.progress.withdraw_report(to);
+        Resync {
+            from: members.me,
+            writer: self.progress.writer(),
+            to: standing.writer,
+            clock: self.progress.clock(),
+            has_all: self.progress.has_all(members),
+            records,
+            full: is_full.then(|| self.keys(values, &keys())),
+            history,
+        }
+    }
+
+    /// Merges a resync. After a full one the slot's other copies need all its pieces, and all its connections ask for the positions again.
+    pub fn take_resync(
+        &mut self,
+        (values, keys): (&mut dyn Values, &[Vec<u8>]),
+        members: &Members,
+        resync: &Resync,
+        now: WallMs,
+    ) -> Result<Received, ResyncRefusal> {
+        let is_wanted = self.is_pending() && resync.to == self.progress.writer();
+        let Some(writers) = self.progress.writers.as_ref().filter(|_| is_wanted) else {
+            return Err(ResyncRefusal::Outdated);
+        };
+        let (history, yields) = (self.history(members), writers.yields_to.contains(resync.from));
+        let needs_keys = yields || !history.covers(&resync.history);
+        let is_covered = yields || resync.history.may_resync(&history);
+        if !members.others.contains(resync.from) || !is_covered || needs_keys && resync.full.is_none() {
+            return Err(ResyncRefusal::Outdated);
+        }
+        let received = match resync.full {
+            Some(_) => self.rebase((values, keys), members, (&history, resync), now)?,
+            None => self.merge_partial(values, members.me, (&history, resync), now),
+        };
+        let theirs = resync.history.lineages.of(members.me);
+        let writers = self.writers_mut();
+        writers.synced = writers.synced.with(resync.from);
+        writers.yields_to = writers.yields_to.without(resync.from);
+        writers.lineage(members.me).follow(theirs);
+        self.renew_writers(members);
+        Ok(received)
+    }
+}
+
+impl RegionLedger {
+    fn merge_partial(
+        &mut self,
+        values: &mut dyn Values,
+        me: Region,
+        (history, resync): (&History, &Resync),
+        now: WallMs,
+    ) -> Received {
+        let (own, theirs) = (history.lineages.of(me), resync.history.lineages.of(me));
+        let has_dropped = self.progress.writers.as_ref().is_some_and(|own| !own.fully_synced.is_empty());
+        let is_known = |(address, item): &(OwnedAddress, Item)| {
+            let change = item.changes.of(me);
+            history.has_for_certain(&resync.history, change)
+                && self.record(address.get()).is_some_and(|own| own.changes.of(me) >= change && !has_dropped)
+        };
+        if own.reach_in(theirs) == theirs.until(theirs.confirmed) && resync.records.iter().all(is_known) {
+            return Received::default();
+        }
+        let mut records = Vec::from_iter(resync.records.iter().map(|(address, item)| (address.get(), item)));
+        self.progress.observe(resync.clock);
+        self.lift_late_writes(history, resync, me);
+        let received = self.merge(values, me, &mut records, resync.history.cut, now);
+        self.repeat_changes_of(RegionSet::default().with(me), me);
+        Received { has_written: true, ..received }
+    }
+
+    /// The records that other regions can use, in the order of the log.
+    pub(crate) fn all_records(&self) -> impl Iterator<Item = (Address<'_>, Cow<'_, Item>)> {
+        let settled = self.records.settled().map(|(address, item)| (address, Cow::Borrowed(item)));
+        let all = settled.chain(self.records.after(0).flat_map(|entry| entry.records()));
+        all.filter(|(address, _)| address.part != Part::Item(crate::additions::ADDITIONS))
+    }
+
+    /// A record as it is, with the value that the keyspace holds for it.
+    fn with_value(&self, address: Address<'_>, record: Cow<'_, Item>, values: &dyn Values) -> Item {
+        let mut item = record.into_owned();
+        if let Part::Item(kind) = address.part
+            && item.is_in_keyspace()
+        {
+            item.value = crate::values::value_of(values, address.key, kind, address.name);
+        }
+        item
+    }
+
+    fn keys(&self, values: &dyn Values, keys: &[Vec<u8>]) -> Keys {
+        let mut idle = Vec::new();
+        for key in keys {
+            let Some(kind) = values.kind(key) else { continue };
+            if let Some(at) = encode_expiry(values.expiry(key)) {
+                idle.push((OwnedAddress::new(Address::expiry(key)), Item::settled(Some(at))));
+            }
+            for name in values.names(key) {
+                let address = Address::item(key, kind, &name);
+                if self.record(address).is_none() {
+                    idle.push((OwnedAddress::new(address), Item::settled(values.get(key, &name))));
+                }
+            }
+        }
+        Keys { idle, evicted: self.evicted_keys().map(<[u8]>::to_vec).collect() }
+    }
+
+    /// Sends the records with changes of some regions to all regions again. A position from another writer may hide their stamps.
+    pub(crate) fn repeat_changes_of(&mut self, regions: RegionSet, me: Region) {
+        let cut = self.cut();
+        let is_due = |item: &Item| {
+            item.changes.iter().any(|(region, change)| regions.contains(region) && change > cut)
+        };
+        let due = self.all_records().filter(|(_, record)| is_due(record));
+        let keys = BTreeSet::from_iter(due.map(|(address, _)| address.key.to_vec()));
+        if keys.is_empty() {
+            return;
+        }
+        let stamp = self.progress.next_stamp(me, WallMs(0));
+        // All records of such a key go along, in their order. A region that has forgotten a clear would lose the items behind it.
+        let moved = self.records.after(0).flat_map(|entry| entry.records());
+        let moved = moved.filter(|(address, _)| keys.contains(address.key));
+        let mut patched = BTreeSet::new();
+        for address in Vec::from_iter(moved.map(|(address, _)| OwnedAddress::new(address))) {
+            let address = address.get();
+            if let Part::Range(number) = address.part
+                && self.record(Address::item(address.key, Kind::Whole(number), b"")).is_some()
+            {
+                patched.insert((address.key.to_vec(), Kind::Whole(number)));
+                continue;
+            }
+            self.change(address, |item| {
+                if item.version != Version::default() || item.counter.is_some() {
+                    item.repeat(stamp);
+                }
+            });
+        }
+        for (key, kind) in patched {
+            self.write_ranges_as_whole(&key, kind, stamp);
+        }
+    }
+}
+
+impl Resync {
+    pub fn sender(&self) -> Region {
+        self.from
+    }
+    pub fn is_full(&self) -> bool {
+        self.full.is_some()
+    }
+
+    /// Appends the resync, and a CRC32C of it.
+    pub fn encode(&self, bytes: &mut Vec<u8>) {
+        let start = bytes.len();
+        let mut out = Out::new(bytes);
+        for number in [self.from.number().into(), self.writer.0, self.to.0] {
+            out.number(number);
+        }
+        out.stamp(self.clock);
+        out.stamp(self.has_all);
+        self.history.write(&mut out);
+        write_records(&self.records, &mut out);
+        if let Some(Keys { idle, evicted }) = &self.full {
+            write_records(idle, &mut out);
+            for key in evicted {
+                out.bytes(key);
+            }
+        }
+        out.checksum(start);
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Resync, Damaged> {
+        let mut input = In::new(without_checksum(bytes)?);
+        let (from, writer, to) = (input.region()?, WriterId(input.number()?), WriterId(input.number()?));
+        let (clock, has_all, history) = (input.stamp()?, input.stamp()?, History::read(&mut input)?);
+        let records = read_records(&mut input)?;
+        let mut full = None;
+        if !input.is_at_end() {
+            let keys = full.insert(Keys { idle: read_records(&mut input)?, evicted: BTreeSet::new() });
+            while !input.is_at_end() {
+                keys.evicted.insert(input.bytes()?.to_vec());
+            }
+        }
+        Ok(Resync { from, writer, to, clock, has_all, history, records, full })
+    }
+}
+
+fn write_records<'a>(records: &'a [(OwnedAddress, Item)], out: &mut Out<'a>) {
+    out.number(records.len() as u64);
+    for (address, item) in records {
+        out.record(address.get(), item);
+    }
+}
+
+fn read_records(input: &mut In<'_>) -> Result<Vec<(OwnedAddress, Item)>, Damaged> {
+    let mut records = Vec::new();
+    for _ in 0..input.number::<u64>()? {
+        let (address, item) = input.record()?;
+        require(item.is_written == item.value.is_some() || address.part == Part::Expiry)?;
+        records.push((OwnedAddress::new(address), item));
+    }
+    Ok(records)
+}

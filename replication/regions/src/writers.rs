@@ -1,0 +1,310 @@
+//! How a slot's primary becomes a writer, and whose batches it takes (R34, R35).
+//!
+//! A new writer is *pending* until each other region has sent it a resync (`resync.rs`). Then it has all that is left of its region's earlier
+//! writers, and is *confirmed*. A region that sends a resync takes no more batches of any other writer of that region.
+//!
+//! Invariant: a pending writer moves no position and reports nothing, so no cut moves.
+//! Invariant: a copy takes a batch only from a sender that has all which this copy has forgotten.
+
+use crate::lineage::{History, Lineage, Lineages, WriterId};
+use crate::region::ByRegion;
+use crate::send::Report;
+use crate::wire::{Damaged, In, Out};
+use crate::{Batch, Members, Positions, Region, RegionLedger, RegionSet, Stamp};
+use std::collections::BTreeMap;
+
+/// What a slot knows of the writers of all regions.
+#[derive(Clone, Debug)]
+pub(crate) struct Writers {
+    me: Region,
+    pub lineages: Lineages,
+    /// The regions whose resync the pending writer has taken. Like the next three it is not stored.
+    pub synced: RegionSet,
+    /// A full resync has left out evicted keys, so the others are to send one too.
+    pub lacks_keys: bool,
+    pub fully_synced: RegionSet,
+    /// An operator has chosen the data of these regions wherever the merge cannot decide.
+    pub yields_to: RegionSet,
+    /// The slot's other copies have not been told of a change.
+    pub is_edited: bool,
+}
+
+/// What a slot with writers tells a new connection beside its positions.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Standing {
+    pub writer: WriterId,
+    pub confirmed: ByRegion<WriterId>,
+    /// Of the region that asks: the writer whose batches are taken, and how far the slot has its changes.
+    pub accepted: (WriterId, Stamp),
+    /// `None`: the slot's writer is confirmed.
+    pub pending: Option<Pending>,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Pending {
+    pub history: History,
+    /// It has had a resync from the region that asks.
+    pub is_synced: bool,
+    pub lacks_keys: bool,
+    pub yields: bool,
+}
+
+/// What a connection does with a slot, by the positions that the receiver has named.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// It sends batches.
+    Send,
+    /// It sends [`RegionLedger::resync`], and asks for the positions again.
+    Resync,
+    /// It asks for the positions again, since the receiver is to act first.
+    Wait,
+    /// The receiver takes the batches of another process. The slot is to [`RegionLedger::begin_writer`].
+    BeginAgain,
+    /// Each side has settled what the other lacks. Nothing is sent until one is told to [`RegionLedger::yield_to`] the other.
+    Stop,
+}
+
+#[doc(hidden)]
+impl RegionLedger {
+    /// A primary calls it before it first changes the slot or tells of it. No region may have lapsed. All connections ask for the
+    /// positions again.
+    pub fn begin_writer(&mut self, me: Region, id: WriterId) {
+        let clock = self.progress.clock();
+        let mut writers = self.progress.writers.take().map_or_else(|| Writers::new(me), |own| *own);
+        // The ledger may be that of the region from which this one was filled.
+        let (is_own, position) = (writers.me == me, self.progress.positions().of(me));
+        writers = Writers { lineages: writers.lineages, is_edited: true, ..Writers::new(me) };
+        let lineage = writers.lineage(me);
+        match is_own {
+            true => lineage.advance(lineage.accepted(), clock),
+            false => lineage.advance(lineage.confirmed, position),
+        }
+        lineage.begin(id, clock);
+        self.progress.writers = Some(Box::new(writers));
+        self.progress.begin(id);
+    }
+
+    /// Whether the slot's writer still waits for a resync.
+    pub fn is_pending(&self) -> bool {
+        self.progress.is_pending()
+    }
+
+    /// The slot is to take the other region's data wherever the merge cannot decide. `id`: of the writer that it begins for this.
+    pub fn yield_to(&mut self, me: Region, other: Region, id: WriterId) {
+        self.begin_writer(me, id);
+        self.writers_mut().yields_to = RegionSet::default().with(other);
+    }
+
+    /// Both copies have writers.
+    pub fn step(&self, members: &Members, to: Region, theirs: &Positions) -> Step {
+        let (Some(writers), Some(standing)) = (&self.progress.writers, &theirs.standing) else {
+            return Step::Wait;
+        };
+        let is_accepted = standing.accepted.0 == self.progress.writer();
+        if !is_accepted && self.is_synced_with(to) {
+            return Step::BeginAgain;
+        }
+        let accepts = writers.lineages.of(to).accepted() == standing.writer;
+        match &standing.pending {
+            Some(pending) if !pending.is_synced => {
+                let own = self.history(members);
+                match (own.may_resync(&pending.history), pending.history.may_resync(&own)) {
+                    _ if pending.yields => Step::Resync,
+                    (true, _) => Step::Resync,
+                    (false, true) if self.is_pending() => Step::Wait,
+                    (false, true) => Step::BeginAgain,
+                    (false, false) => Step::Stop,
+                }
+            }
+            _ if accepts && is_accepted && self.is_synced_with(to) => Step::Send,
+            _ => Step::Wait,
+        }
+    }
+}
+
+impl RegionLedger {
+    pub(crate) fn writers_mut(&mut self) -> &mut Writers {
+        let writers = self.progress.writers.as_mut().expect("a writer has begun");
+        writers.is_edited = true;
+        writers
+    }
+
+    pub(crate) fn is_synced_with(&self, region: Region) -> bool {
+        !self.is_pending() || self.progress.writers.as_ref().is_some_and(|own| own.synced.contains(region))
+    }
+
+    /// The lineage of a region, with the changes that its writers have made since it was last changed.
+    pub(crate) fn lineage_now(&self, region: Region) -> Lineage {
+        let Some(writers) = &self.progress.writers else { return Lineage::default() };
+        let mut lineage = writers.lineages.of(region).clone();
+        match region == writers.me {
+            true => lineage.advance(lineage.accepted(), self.progress.clock()),
+            false => lineage.advance(lineage.confirmed, self.progress.positions().of(region)),
+        }
+        lineage
+    }
+
+    /// Its time grows with the number of records.
+    pub(crate) fn history(&self, members: &Members) -> History {
+        self.history_of(members.others.union(members.lost).with(members.me))
+    }
+
+    fn history_of(&self, regions: RegionSet) -> History {
+        let (mut newest, mut totals) = (ByRegion::default(), BTreeMap::new());
+        for entry in self.records.after(0) {
+            let item = entry.state.item();
+            newest.join(&item.changes);
+            for (region, total) in item.counter.iter().flat_map(|counter| counter.totals.iter()) {
+                let last = totals.entry((region, total.writer)).or_insert(total.last);
+                *last = total.last.max(*last);
+            }
+        }
+        let mut history = History { cut: self.cut(), ..History::default() };
+        for region in regions.iter() {
+            let mut lineage = self.lineage_now(region);
+            let accepted = lineage.accepted();
+            lineage.advance(accepted, Stamp::default());
+            if newest.of(region) > lineage.until(accepted).max(lineage.until(lineage.confirmed)) {
+                lineage.touch(newest.of(region));
+            }
+            for ((_, writer), last) in totals.iter().filter(|((own, _), _)| *own == region) {
+                lineage.touch_total(*writer, *last);
+            }
+            history.lineages.0.insert(region, lineage);
+        }
+        history
+    }
+
+    pub(crate) fn standing(&self, asker: Region) -> Option<Box<Standing>> {
+        let writers = self.progress.writers.as_ref()?;
+        let pending = self.is_pending().then(|| {
+            let known = writers.lineages.0.keys().copied();
+            let heard = self.progress.positions().iter().map(|(region, _)| region);
+            Pending {
+                history: self.history_of(known.chain(heard).collect::<RegionSet>().with(asker)),
+                is_synced: writers.synced.contains(asker),
+                lacks_keys: writers.lacks_keys && !writers.fully_synced.contains(asker),
+                yields: writers.yields_to.contains(asker),
+            }
+        });
+        let lineage = writers.lineages.of(asker);
+        Some(Box::new(Standing {
+            writer: self.progress.writer(),
+            confirmed: writers.lineages.confirmed(),
+            accepted: (lineage.accepted(), self.progress.received_until(asker)),
+            pending,
+        }))
+    }
+
+    /// Confirms the pending writer if no region's resync is missing. What a lost region's pending writer has sent here is sent on.
+    #[inline(never)]
+    pub(crate) fn renew_writers(&mut self, members: &Members) {
+        let Some(writers) = &self.progress.writers else { return };
+        let has_pending = |region: &Region| writers.lineages.of(*region).pending.is_some();
+        let is_due = self.is_pending() && writers.synced.contains_all(members.others);
+        for lost in members.lost.iter().filter(has_pending).collect::<RegionSet>().iter() {
+            self.writers_mut().lineage(lost).pending = None;
+            self.repeat_changes_of(RegionSet::default().with(lost), members.me);
+        }
+        if is_due {
+            self.writers_mut().lineage(members.me).confirm();
+            self.progress.confirm();
+        }
+    }
+
+    /// Whether a batch is of the writer that this slot has sent its last resync, and follows the resync of its region.
+    pub(crate) fn accepts(&self, batch: &Batch) -> bool {
+        let lineage = self.progress.writers.as_ref().map(|writers| writers.lineages.of(batch.from));
+        lineage.map(Lineage::accepted).unwrap_or_default() == batch.writer && self.is_synced_with(batch.from)
+    }
+
+    /// Takes what a report says of writers. True: its sender is pending, so that is all.
+    pub(crate) fn take_writers_report(&mut self, batch: &Batch, report: &Report) -> bool {
+        for (region, theirs) in &report.lineages.0 {
+            let mut own = self.lineage_now(*region);
+            let is_pending = *region == batch.from && theirs.confirmed != batch.writer;
+            if is_pending {
+                own.join(theirs);
+            } else {
+                own.follow(theirs);
+            }
+            if own.pending.is_none() {
+                self.progress.advance(*region, own.until(own.confirmed));
+            }
+            *self.writers_mut().lineage(*region) = own;
+        }
+        let is_pending = self
+            .progress
+            .writers
+            .as_ref()
+            .is_some_and(|own| own.lineages.of(batch.from).confirmed != batch.writer);
+        if is_pending {
+            self.writers_mut().lineage(batch.from).advance(batch.writer, report.positions.of(batch.from));
+        }
+        is_pending
+    }
+}
+
+impl Writers {
+    fn new(me: Region) -> Writers {
+        let none = RegionSet::default();
+        Writers {
+            me,
+            lineages: Lineages::default(),
+            synced: none,
+            lacks_keys: false,
+            fully_synced: none,
+            yields_to: none,
+            is_edited: false,
+        }
+    }
+
+    pub fn me(&self) -> Region {
+        self.me
+    }
+    pub fn lineage(&mut self, region: Region) -> &mut Lineage {
+        self.lineages.0.entry(region).or_default()
+    }
+    pub fn bytes(&self) -> usize {
+        size_of::<Writers>() + self.lineages.0.values().map(Lineage::bytes).sum::<usize>()
+    }
+
+    pub fn write(&self, out: &mut Out<'_>) {
+        out.number(self.me.number());
+        self.lineages.write(out);
+    }
+    pub fn read(input: &mut In<'_>) -> Result<Writers, Damaged> {
+        let me = input.region()?;
+        Ok(Writers { lineages: Lineages::read(input)?, ..Writers::new(me) })
+    }
+}
+
+impl Standing {
+    pub fn write(&self, out: &mut Out<'_>) {
+        out.number(self.writer.0);
+        out.each_region(&self.confirmed, |out, id| out.number(id.0));
+        out.number(self.accepted.0.0);
+        out.stamp(self.accepted.1);
+        out.number(self.pending.is_some());
+        if let Some(pending) = &self.pending {
+            pending.history.write(out);
+            for flag in [pending.is_synced, pending.lacks_keys, pending.yields] {
+                out.number(flag);
+            }
+        }
+    }
+
+    pub fn read(input: &mut In<'_>) -> Result<Standing, Damaged> {
+        let writer = WriterId(input.number()?);
+        let confirmed = input.each_region(|input| input.number().map(WriterId))?;
+        let accepted = (WriterId(input.number()?), input.stamp()?);
+        let mut standing = Standing { writer, confirmed, accepted, pending: None };
+        if input.flag()? {
+            let history = History::read(input)?;
+            let (is_synced, lacks_keys, yields) = (input.flag()?, input.flag()?, input.flag()?);
+            standing.pending = Some(Pending { history, is_synced, lacks_keys, yields });
+        }
+        Ok(standing)
+    }
+}
