@@ -364,6 +364,13 @@ groups:
           summary: "Changes of region {{ $labels.region }} have not reached {{ $labels.instance }} of {{ $labels.shoal_cluster }} for {{ $value }} ms"
           description: "Its reads may be that old. Run shoal-cli region status in that region: it says what is wrong with the link."
 
+      - alert: ShoalRegionsDiffer
+        expr: shoal_region_slots_different{job="shoal"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} slots of {{ $labels.instance }} of {{ $labels.shoal_cluster }} have other data than region {{ $labels.region }}"
+          description: "shoal-cli region check names the keys. With --repair and a region's name it gives them the values of that region."
+
       - alert: ShoalRegionCopy
         expr: shoal_region_state{job="shoal", state="copy"} == 1
         labels: {severity: critical}

@@ -320,6 +320,12 @@ REGION_CASES = [
         "Changes of region us have not reached NODE of NAME for 31000 ms",
         labels={"region": "us"},
     ),
+    Case(
+        "ShoalRegionsDiffer",
+        [Series('shoal_region_slots_different{region="us"}', 0, 3)],
+        "3 slots of NODE of NAME have other data than region us",
+        labels={"region": "us"},
+    ),
     *(
         Case(alert, state("shoal_region_state", "online", name), summary, labels={"state": name})
         for alert, name, summary in [

@@ -217,7 +217,8 @@ fn falsify(node: &mut ClusterNode, from: &[u8], to: &[u8]) {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn each_write_counts_once_after_a_cut_moves_failovers_and_a_join() {
-    let args = ["--repl-diskless-sync-delay", "0", "--cluster-node-timeout", "2000"];
+    let args =
+        ["--repl-diskless-sync-delay", "0", "--cluster-node-timeout", "2000", "--region-check-interval", "1"];
     let eu = Cluster::new().shards(2).replicas(1).args(&args).start();
     // The primary that is killed loses no write that it has acknowledged.
     let durable = [&args[..], &["--durability", "in-sync"]].concat();
@@ -279,10 +280,20 @@ fn each_write_counts_once_after_a_cut_moves_failovers_and_a_join() {
         .iter()
         .for_each(|nodes| _ = cli::succeeds(cli::cluster(&[], &["verify", &nodes[0].address()])));
 
+    let has_compared = |server: &Server| regions::link(server, "asia", "last_compared_ms") != "-1";
+    let servers = || eu.iter().chain(&us).map(|node| &node.server);
+    eventually("all have compared their slots", || servers().filter(is_primary).all(has_compared));
+    for server in servers() {
+        assert!(!server.log().contains("whose data differ"), "{}", server.log());
+    }
+
     falsify(&mut asia[0], b"the-true-value", b"a-false-value!");
     let checked = tool_fails(&eu[0].server, &["check"]);
     let named = format!(r#""odd\nkey" (slot {}) is in eu, us; different in asia"#, Slot::of_key(b"odd\nkey"));
     assert!(checked.contains(&named) && checked.contains("Keys that differ: 1."), "{checked}");
     let checked = tool_fails(&eu[0].server, &["check", "--json", "--limit", "1"]);
     assert!(checked.contains(r#""key_hex": "6f64640a6b6579""#) && checked.contains("--limit 1"), "{checked}");
+    eventually("the comparison in the background finds it", || {
+        eu[0].server.run("CLUSTER EXPLAIN").contains("whose data differ from region asia: 1.")
+    });
 }

@@ -8,14 +8,16 @@
 use super::compare::{self, Compared, compare};
 use super::others::Others;
 use super::primaries::Primaries;
+use super::repair::{Outcome, repair};
 use super::status::Status;
 use crate::cluster::nodes::Node;
 use crate::cluster::output::{Output, key_fields};
-use crate::cluster::verify::digests::{Digest, NO_KEY};
+use crate::cluster::verify::digests::{Digest, Key, NO_KEY};
 use crate::cluster::verify::peer::{Peer, Trouble};
 use crate::cluster::{AdminError, Result, fleet};
 use crate::format::quoted;
 use proto::{Slot, SlotRange};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Slots that are compared together. Choice: a question for each fits the buffer of a socket.
@@ -33,6 +35,9 @@ pub struct Options {
     /// Keys to name. The rest is not compared then.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+    /// Give each key that differs the value that it has in this region. A key that it lacks is copied from the others.
+    #[arg(long, value_name = "REGION")]
+    repair: Option<String>,
 }
 
 struct Region {
@@ -45,24 +50,41 @@ struct Check<'a> {
     regions: Vec<Region>,
     given_up: usize,
     keys: u64,
+    /// Those that were repaired count too.
     different: u64,
+    repaired: u64,
     left_out: u64,
     patience: Duration,
     limit: u64,
+    /// The region whose values a repair keeps.
+    chosen: Option<&'a str>,
     out: &'a Output,
 }
 
 pub fn run(own: Primaries, options: &Options, out: &Output) -> Result<()> {
     let (patience, limit) = (Duration::from_secs(options.timeout.into()), options.limit.into());
-    let mut check =
-        Check { regions: Vec::new(), given_up: 0, keys: 0, different: 0, left_out: 0, patience, limit, out };
+    let mut check = Check {
+        regions: Vec::new(),
+        given_up: 0,
+        keys: 0,
+        different: 0,
+        repaired: 0,
+        left_out: 0,
+        patience,
+        limit,
+        chosen: options.repair.as_deref(),
+        out,
+    };
     ["differences", "not_compared"].iter().for_each(|list| out.set(list, Vec::<String>::new()));
     check.find_regions(own, &options.others)?;
     let bar = out.progress(Slot::COUNT as u64, "slots compared");
     let mut next = Slot::new(0);
     while let Some(first) = next.filter(|_| check.different < limit) {
-        let Some((range, compared)) = check.compare_from(first) else { break };
-        check.note(&compared);
+        let Some((range, owners, mut compared)) = check.compare_from(first) else { break };
+        compared.different =
+            compared.different.into_iter().take((limit - check.different) as usize).collect();
+        let outcomes = check.repair(&owners, &compared.different);
+        check.note(&compared, &outcomes);
         bar.set_position(range.last.number().into());
         next = Slot::new(range.last.number() + 1);
     }
@@ -74,6 +96,12 @@ impl Check<'_> {
     fn find_regions(&mut self, own: Primaries, others: &Others) -> Result<()> {
         let status = Status::of_those_that_answer(&own)?.0;
         let others = others.load(&status, &own.login)?;
+        if let Some(chosen) = self.chosen
+            && chosen != status.name
+            && !others.iter().any(|(name, _)| name == chosen)
+        {
+            return Err(AdminError::Refused(format!("--repair: {chosen} is no region of this data set")));
+        }
         self.admit(&status.name, Ok(own));
         others.into_iter().for_each(|(name, primaries)| self.admit(&name, primaries));
         Ok(())
@@ -99,8 +127,8 @@ impl Check<'_> {
         self.out.item("not_compared", &fields, format!("Region {name} was not compared in full: {reason}"));
     }
 
-    /// Compares the next range of slots. `None`: fewer than two regions are left.
-    fn compare_from(&mut self, first: Slot) -> Option<(SlotRange, Compared)> {
+    /// Compares the next range of slots, and says which primaries have it. `None`: fewer than two regions are left.
+    fn compare_from(&mut self, first: Slot) -> Option<(SlotRange, Vec<Node>, Compared)> {
         let mut failing_since = vec![None; self.regions.len()];
         while self.regions.len() > 1 {
             match self.attempt(first) {
@@ -122,7 +150,7 @@ impl Check<'_> {
         None
     }
 
-    fn attempt(&mut self, first: Slot) -> compare::Result<(SlotRange, Compared)> {
+    fn attempt(&mut self, first: Slot) -> compare::Result<(SlotRange, Vec<Node>, Compared)> {
         let owner = |(number, region): (usize, &Region)| {
             let unserved = || (number, Trouble::Passing(format!("no primary has slot {first}")));
             region.primaries.owner(first).cloned().ok_or_else(unserved)
@@ -139,7 +167,7 @@ impl Check<'_> {
                 return Err((number, Trouble::Passing("its slots keep moving".into())));
             }
         }
-        Ok((range, compared))
+        Ok((range, owners, compared))
     }
 
     fn connect<'n>(&self, owners: &'n [Node]) -> compare::Result<Vec<Peer<'n>>> {
@@ -154,10 +182,27 @@ impl Check<'_> {
         }
     }
 
-    fn note(&mut self, compared: &Compared) {
+    /// Empty without `--repair`.
+    fn repair(&self, owners: &[Node], different: &BTreeMap<Key, Vec<Digest>>) -> BTreeMap<Key, Outcome> {
+        let Some(chosen) = self.chosen.filter(|_| !different.is_empty()) else { return BTreeMap::new() };
+        let leave_all =
+            |reason: &str| different.keys().map(|key| (key.clone(), Outcome::Left(reason.into()))).collect();
+        // The repair would win against the writes that such a region has not sent yet.
+        if self.given_up > 0 {
+            return leave_all("a region cannot be compared");
+        }
+        let chosen = self.regions.iter().position(|region| region.name == chosen).expect("none is given up");
+        match self.connect(owners).and_then(|mut peers| repair(&mut peers, chosen, different, self.patience))
+        {
+            Ok(outcomes) => outcomes,
+            Err((_, Trouble::Passing(reason) | Trouble::Lasting(reason))) => leave_all(&reason),
+        }
+    }
+
+    fn note(&mut self, compared: &Compared, outcomes: &BTreeMap<Key, Outcome>) {
         self.keys += compared.keys;
         self.left_out += compared.left_out;
-        for ((_, name), digests) in compared.different.iter().take((self.limit - self.different) as usize) {
+        for (key @ (_, name), digests) in &compared.different {
             self.different += 1;
             let names = self.regions.iter().map(|region| region.name.as_str());
             let (values, missing) = group(names.zip(digests.iter().copied()));
@@ -169,16 +214,26 @@ impl Check<'_> {
             let mut fields =
                 vec![("slot", slot.into()), ("values", values.into()), ("missing", missing.into())];
             fields.extend(key_fields(name));
-            self.out.item(
-                "differences",
-                &fields,
-                format!("{} (slot {slot}) is {}", quoted(name), parts.join("; ")),
-            );
+            let mut line = format!("{} (slot {slot}) is {}", quoted(name), parts.join("; "));
+            match outcomes.get(key) {
+                Some(Outcome::Repaired(source)) => {
+                    self.repaired += 1;
+                    let source = self.regions[*source].name.as_str();
+                    fields.push(("repaired_from", source.into()));
+                    line += &format!(". Repaired with the value of {source}");
+                }
+                Some(Outcome::Left(reason)) => {
+                    fields.push(("not_repaired", reason.as_str().into()));
+                    line += &format!(". Not repaired: {reason}");
+                }
+                None => {}
+            }
+            self.out.item("differences", &fields, line);
         }
     }
 
     fn conclude(&self) -> Result<()> {
-        let Check { given_up, keys, different, left_out, limit, out, .. } = *self;
+        let Check { given_up, keys, different, repaired, left_out, limit, out, .. } = *self;
         let names: Vec<&str> = self.regions.iter().map(|region| region.name.as_str()).collect();
         out.set("regions", names.as_slice());
         out.set("keys", keys);
@@ -186,10 +241,14 @@ impl Check<'_> {
         if different >= limit {
             out.warn(format!("The comparison has stopped at --limit {limit}. More keys may differ."));
         }
-        let left_out = format!("Left out, since they are on their way: {left_out}");
-        if different > 0 || given_up > 0 {
+        let mut left_out = format!("Left out, since they are on their way: {left_out}");
+        if self.chosen.is_some() {
+            left_out.insert_str(0, &format!("Repaired: {repaired}. "));
+        }
+        if different > repaired || different >= limit || given_up > 0 {
             let text = format!(
-                "Keys that differ: {different}. Regions not compared in full: {given_up}. {left_out}"
+                "Keys that differ: {}. Regions not compared in full: {given_up}. {left_out}",
+                different - repaired
             );
             return Err(AdminError::Refused(text));
         }

@@ -52,7 +52,7 @@ pub fn compare(peers: &mut [Peer], range: SlotRange) -> Result<Compared> {
 }
 
 /// Asks all at the same time.
-fn ask<T: Send>(peers: &mut [Peer], ask: impl Fn(&mut Peer) -> peer::Result<T> + Sync) -> Result<Vec<T>> {
+pub fn ask<T: Send>(peers: &mut [Peer], ask: impl Fn(&mut Peer) -> peer::Result<T> + Sync) -> Result<Vec<T>> {
     let answers = fleet::at_once(peers, ask).into_iter().enumerate();
     answers.map(|(number, answer)| answer.map_err(|trouble| (number, trouble))).collect()
 }

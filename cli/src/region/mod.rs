@@ -6,6 +6,7 @@ mod conflicts;
 mod membership;
 mod others;
 mod primaries;
+mod repair;
 mod set;
 mod status;
 

@@ -1,8 +1,10 @@
 //! REGION: what operators ask of regions, and what regions ask of each other. See [`crate::regions`].
 
+use super::cluster::digest;
 use crate::config::host::is_host;
 use crate::env::Env;
 use crate::peer::compression::Decompressor;
+use crate::regions::digests::{Skipped, SlotDigests};
 use crate::regions::directory::{self, is_serving};
 use crate::regions::membership::{self, Holdings};
 use crate::regions::speakers;
@@ -17,7 +19,7 @@ use engine::regions::{APPLY, LOAD, NO_REGION};
 use engine::spec::{Arg, Command, Group, Handler, flag};
 use engine::{Error, HostOutcome};
 use proto::resp::Reply;
-use proto::{NodeId, Slot};
+use proto::{NodeId, Slot, SlotRange};
 use regions::{Member, Phase, Region, RegionSet, Registry, WIRE_VERSION, is_region_name};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -163,6 +165,19 @@ pub static COMMANDS: &[Command] = &[Command {
             args: &[Arg::string("method")],
             ..ADMIN
         },
+        Command {
+            name: "digest",
+            summary: "An internal command: digests of slots, without the keys whose changes are on their way.",
+            complexity: "O(N) where N is the size of the data in these slots.",
+            arity: 6,
+            args: &[
+                Arg::integer("version"),
+                Arg::integer("start-slot"),
+                Arg::integer("end-slot"),
+                Arg::string("skipped"),
+            ],
+            ..ADMIN
+        },
         APPLY,
         LOAD,
         DEFINE,
@@ -238,6 +253,7 @@ pub fn functions<E: Env>() -> Functions<E> {
         }),
         ("region|home", super::region_home::run::<E>),
         ("region|compress", compress::<E>),
+        ("region|digest", digest::<E>),
         ("region|help", |cx| cx.help()),
     ]
 }
@@ -415,11 +431,15 @@ fn conflicts<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     Ok(HostOutcome::Done)
 }
 
-fn unsettled<E: Env>(cx: &mut HostCx<E>) -> Outcome {
-    let slot = u16::try_from(cx.int(2)?)
+fn slot_at<E: Env>(cx: &HostCx<E>, index: usize) -> Result<Slot, Error> {
+    u16::try_from(cx.int(index)?)
         .ok()
         .and_then(Slot::new)
-        .ok_or(Error::text("ERR Invalid or out of range slot"))?;
+        .ok_or(Error::text("ERR Invalid or out of range slot"))
+}
+
+fn unsettled<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    let slot = slot_at(cx, 2)?;
     registry(cx)?;
     if !cx.session.may_read_any_key(cx.spec, cx.args) {
         return Err(Error::text("NOPERM This command names keys, and needs the right to read all of them"));
@@ -428,6 +448,22 @@ fn unsettled<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.out.array(keys.len());
     keys.iter().for_each(|key| cx.out.bulk(key));
     Ok(HostOutcome::Done)
+}
+
+fn digest<E: Env>(cx: &mut HostCx<E>) -> Outcome {
+    registry(cx)?;
+    if cx.int(2)? != i64::from(storage::digest::VERSION) {
+        return Err(Error::text("ERR The release of this node has other digests"));
+    }
+    let slots = SlotRange::new(slot_at(cx, 3)?, slot_at(cx, 4)?).ok_or(Error::Syntax)?;
+    let skipped = Skipped::from_bytes(cx.args[5]).ok_or(Error::Syntax)?;
+    if !cx.session.may_read_any_key(cx.spec, cx.args) {
+        return Err(Error::text("NOPERM This command needs the right to read all keys"));
+    }
+    digest::later(cx, move |shared, out| {
+        SlotDigests::answer(shared, slots, skipped)?.write(out);
+        Ok(())
+    })
 }
 
 /// The registry, for a command of another region that speaks this version.

@@ -1650,6 +1650,13 @@ pub static DIRECTIVES: &[Directive] = &[
         "Causal consistency within a slot: also forward the changes of other regions, so that no change arrives before one that it depends on.",
     ),
     d(
+        "region-check-interval",
+        Int(0, I32),
+        "600",
+        Any,
+        "Seconds between two comparisons of this primary's data with each other region; 0: they are not compared.",
+    ),
+    d(
         "region-clock-max",
         Int(1, I32),
         "60",

@@ -295,6 +295,18 @@ impl Metrics {
                 "How far the region's clock is ahead of this node's.",
             ),
             (
+                "slots_different",
+                "shoal_region_slots_different",
+                G,
+                "Slots of this node whose data were found to differ from the region.",
+            ),
+            (
+                "last_compared_ms",
+                "shoal_region_last_compared_ms",
+                G,
+                "Time since all slots were compared with the region; -1 if they never were.",
+            ),
+            (
                 "sent_bytes",
                 "shoal_region_sent_bytes_total",
                 C,

@@ -55,6 +55,7 @@ pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
         state: other.state,
         lag_ms: other.lag_ms,
         missing_ms: status::missing_ms(shared, other),
+        slots_different: status::slots_different(shared, other),
         last_error: &other.last_error,
     });
     let clock = clock_finding("this node", &status.name, super::clock::error_ms(shared));
@@ -106,6 +107,7 @@ struct Link<'a> {
     state: &'a str,
     lag_ms: u64,
     missing_ms: u64,
+    slots_different: u64,
     last_error: &'a str,
 }
 
@@ -120,6 +122,7 @@ impl Link<'_> {
             state: text("state")?,
             lag_ms,
             missing_ms,
+            slots_different: field(map, "slots_different").and_then(Value::as_int).unwrap_or(0) as u64,
             last_error: text("last_error")?,
         })
     }
@@ -134,7 +137,14 @@ impl Link<'_> {
             );
             finding(Severity::Warning, "region-missing", self.to, text, "")
         });
-        self.lag_finding(node, from).into_iter().chain(missing).collect()
+        let different = (self.slots_different > 0).then(|| {
+            let text = format!(
+                "Slots of {node} whose data differ from region {}: {}. shoal-cli region check names the keys, and can repair them.",
+                self.to, self.slots_different
+            );
+            finding(Severity::Warning, "region-differs", self.to, text, "")
+        });
+        self.lag_finding(node, from).into_iter().chain(missing).chain(different).collect()
     }
 
     fn lag_finding(&self, node: &str, from: &str) -> Option<Finding> {

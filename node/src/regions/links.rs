@@ -3,7 +3,7 @@
 use super::directory::{each_slot, own_slots};
 use super::link::{self, Route};
 use super::state::{Directory, LinkState};
-use super::{Task, hello, mend};
+use super::{Task, compare, hello, mend};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::SlotSet;
@@ -30,6 +30,7 @@ struct Links<E: Env> {
 pub async fn keep<E: Env>(shared: Arc<Shared<E>>, to: Region) {
     let (mut retry, mut answering) = (RETRY_MIN, Vec::new());
     let mut links = Links { shared: shared.clone(), to, running: BTreeMap::new() };
+    let _comparison = Task::spawn(compare::run(shared.clone(), to));
     let addresses =
         || shared.regions.data.registry().and_then(|own| Some(own.regions.get(&to)?.addresses.clone()));
     let mut known = addresses();

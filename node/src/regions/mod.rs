@@ -4,7 +4,7 @@
 //! Each primary keeps a link to each primary of another region with which it has slots in common (`links.rs`, `link.rs`). It is a
 //! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`),
 //! and so do slots that have lost data (`mend.rs`). Links also show who speaks for a region (`speakers.rs`), and what time it is (`clock.rs`).
-//! Memory is bounded by `limit.rs` and `caches.rs`.
+//! Memory is bounded by `limit.rs` and `caches.rs`. `compare.rs` looks for data that differ.
 //!
 //! Links run on a thread of their own. Changes of membership (`membership.rs`), snapshots and commands for a key's home region (`home.rs`)
 //! are for the control thread.
@@ -14,6 +14,8 @@
 
 pub(crate) mod caches;
 pub(crate) mod clock;
+mod compare;
+pub(crate) mod digests;
 pub mod directory;
 pub(crate) mod file;
 mod fill;

@@ -1,8 +1,8 @@
 //! The figures of REGION STATUS and INFO regions.
 
-use super::clock;
 use super::directory::{each_slot, own_slots};
 use super::state::Peer;
+use super::{clock, compare};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
@@ -129,10 +129,21 @@ pub(crate) fn more_numbers<E: Env>(shared: &Shared<E>) -> [(&'static str, i64); 
 }
 
 /// Fields behind [`Other::numbers`].
-pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'static str, i64); 2] {
+pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'static str, i64); 4] {
     let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
     let offset_ms = region.map_or(0, |region| clock::offset_ms(shared, region));
-    [("missing_ms", missing_ms(shared, other) as i64), ("clock_offset_ms", offset_ms)]
+    [
+        ("missing_ms", missing_ms(shared, other) as i64),
+        ("clock_offset_ms", offset_ms),
+        ("slots_different", slots_different(shared, other) as i64),
+        ("last_compared_ms", region.map_or(-1, |region| compare::last_compared_ms(shared, region))),
+    ]
+}
+
+/// Slots of this node whose data were found to differ from another region.
+pub(super) fn slots_different<E: Env>(shared: &Shared<E>, other: &Other) -> u64 {
+    let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
+    region.map_or(0, |region| compare::slots_different(shared, region) as u64)
 }
 
 /// For how long changes of another region have not arrived here, or only late. 0: they arrive.

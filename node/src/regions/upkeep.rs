@@ -184,6 +184,7 @@ impl<E: Env> Upkeep<E> {
         self.messengers.retain(|to, _| others.contains(*to));
         // Another region may get the number of a forgotten one.
         shared.regions.peers().retain(|to, _| others.contains(*to));
+        proto::lock(&shared.regions.comparisons).retain(|to, _| others.contains(*to));
         for to in others.iter() {
             self.messengers.entry(to).or_insert_with(|| Task::spawn(messages::send(shared.clone(), to)));
             shared

@@ -50,7 +50,7 @@ impl<'n> Peer<'n> {
         Ok(peer)
     }
 
-    fn call(&mut self, args: &[&[u8]]) -> Result<Value> {
+    pub fn call(&mut self, args: &[&[u8]]) -> Result<Value> {
         match self.client.call(args)? {
             Value::Error(text) => Err(self.refused(&text)),
             value => Ok(value),

@@ -86,7 +86,7 @@ pub fn run<E: Env>(cx: &mut HostCx<E>) -> Outcome {
 }
 
 /// Answers with what `work` writes on a thread that may block. Not on the worker's side thread, where scripts would wait behind it.
-fn later<E: Env>(
+pub(in crate::commands) fn later<E: Env>(
     cx: &HostCx<E>,
     work: impl FnOnce(&Shared<E>, &mut Reply) -> Result<(), Error> + Send + 'static,
 ) -> Outcome {

@@ -2,7 +2,7 @@
 //! decision of the quorum.
 
 mod change;
-mod digest;
+pub(super) mod digest;
 mod explain;
 mod findings;
 mod flush_slot;

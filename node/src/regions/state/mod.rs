@@ -2,11 +2,13 @@
 
 pub(crate) mod beats;
 pub(crate) mod clocks;
+pub(crate) mod comparisons;
 pub(crate) mod messages;
 pub(crate) mod speakers;
 
 use self::beats::Beats;
 use self::clocks::Clocks;
+use self::comparisons::Comparison;
 use self::messages::Messages;
 use self::speakers::Speakers;
 use crate::client::inbox::PendingReply;
@@ -58,6 +60,7 @@ pub struct RegionState<S> {
     pub(super) clocks: Mutex<Clocks>,
     pub(super) beats: Mutex<Beats>,
     pub(super) survey: Mutex<Survey>,
+    pub(super) comparisons: Mutex<BTreeMap<Region, Comparison>>,
     pub(crate) messages: Messages,
     peers: Mutex<BTreeMap<Region, Peer>>,
     /// Of nodes of other regions by address, as their last answers to REGION HELLO have named them.
@@ -154,6 +157,7 @@ impl<S> RegionState<S> {
             clocks: Mutex::default(),
             beats: Mutex::default(),
             survey: Mutex::default(),
+            comparisons: Mutex::default(),
             messages: Messages::default(),
             peers: Mutex::default(),
             levels: Mutex::default(),
@@ -171,6 +175,7 @@ impl<S> RegionState<S> {
         self.peers().clear();
         proto::lock(&self.speakers).heard_whole_at.clear();
         proto::lock(&self.beats).answers.clear();
+        proto::lock(&self.comparisons).clear();
     }
     /// Notes what a primary of a region has answered to a beat, and forgets those to which no link goes.
     pub(super) fn note_answer(&self, region: Region, address: &str, answer: beats::Answer) {
