@@ -117,6 +117,12 @@ fn announce(plan: &Plan, nodes: &[Node], dir: &Path) {
     if !plan.lag.is_zero() {
         println!("Lag:       {} ms each way between regions", plan.lag.as_millis());
     }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    if !std::env::split_paths(&path).any(|folder| folder.join("shoal-cli").is_file()) {
+        println!(
+            "Tool:      shoal-cli is not in PATH. In the repository, this installs it: cargo install --locked --path cli"
+        );
+    }
     println!("Files:     {}", dir.display());
     println!("Ctrl-C stops all nodes{}.", if plan.dir.is_none() { " and removes their files" } else { "" });
 }
