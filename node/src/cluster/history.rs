@@ -58,6 +58,13 @@ pub fn changes(before: &Topology, after: &Topology) -> Vec<String> {
     lines
 }
 
+/// The nodes that a new version of the topology takes the role of a primary from.
+pub(crate) fn replaced_primaries(before: &Topology, after: &Topology) -> Vec<NodeId> {
+    let is_replaced =
+        |old: &&Shard| after.shard(old.id).is_some_and(|new| new.primary.node != old.primary.node);
+    before.shards.iter().filter(is_replaced).map(|old| old.primary.node).collect()
+}
+
 fn roles(before: &Topology, after: &Topology, shard: &Shard, lines: &mut Vec<String>) {
     let old = before.shard(shard.id);
     let primary = after.place_of(shard.primary.node);
@@ -121,12 +128,22 @@ impl Silent {
         patience: Duration,
         failed_for: impl Fn(NodeId) -> Option<Duration>,
     ) -> Vec<String> {
+        self.look_at_each(topology, |_| patience, failed_for)
+    }
+
+    /// As [`Silent::look`], with a patience for each node.
+    pub(crate) fn look_at_each(
+        &mut self,
+        topology: &Topology,
+        patience: impl Fn(NodeId) -> Duration,
+        failed_for: impl Fn(NodeId) -> Option<Duration>,
+    ) -> Vec<String> {
         self.0.retain(|node| topology.member(*node).is_some());
         let mut lines = Vec::new();
         for member in &topology.members {
             let name = || topology.place_of(member.id);
             match failed_for(member.id) {
-                Some(time) if time >= patience && self.0.insert(member.id) => {
+                Some(time) if time >= patience(member.id) && self.0.insert(member.id) => {
                     lines.push(format!("{} has not answered for {:.1} s", name(), time.as_secs_f64()));
                 }
                 None if self.0.remove(&member.id) => lines.push(format!("{} answers again", name())),
@@ -169,6 +186,21 @@ mod tests {
         assert!(lines.contains("; 10.0.0.1:1 was removed from the cluster (0101"), "{lines}");
         assert!(lines.ends_with("; 10.0.0.1:2 is primary now, in the place of 10.0.0.1:1"), "{lines}");
         assert_eq!(changes(&topology(&[1]), &topology(&[1])), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_primary_that_is_replaced_is_spoken_of_at_once_and_only_once() {
+        let (before, after) = (topology(&[1, 2, 3]), topology(&[2, 1, 3]));
+        let replaced = replaced_primaries(&before, &after);
+        assert_eq!((replaced.len(), replaced_primaries(&after, &after).len()), (1, 0));
+        let (mut silent, patience) = (Silent::default(), Duration::from_secs(2));
+        let patience_with = |node| if replaced.contains(&node) { Duration::ZERO } else { patience };
+        let failed_for = |node| (node != after.members[0].id).then_some(Duration::from_millis(800));
+        assert_eq!(
+            silent.look_at_each(&after, patience_with, failed_for),
+            ["10.0.0.1:1 has not answered for 0.8 s"]
+        );
+        assert_eq!(silent.look(&after, patience, failed_for), Vec::<String>::new());
     }
 
     #[test]

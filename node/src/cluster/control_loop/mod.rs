@@ -523,6 +523,7 @@ impl<E: Env> Driver<E> {
     fn log_change(&mut self, topology: &Arc<Topology>) {
         let before = std::mem::replace(&mut self.told, topology.clone());
         if before.ver > Epoch(0) && before.order() != topology.order() {
+            self.tell_who_is_silent(&history::replaced_primaries(&before, topology));
             history::changes(&before, topology).into_iter().for_each(|line| self.tell(line));
             tracing::debug!("Cluster version {}", topology.ver);
             return;

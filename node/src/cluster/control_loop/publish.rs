@@ -89,7 +89,7 @@ impl<E: Env> Driver<E> {
         if std::mem::replace(&mut self.published.inputs, inputs) != inputs || self.is_view_outdated(now) {
             self.published.view_due = now + self.shared.env.until_next(self.core.times().probe_period);
             self.publish_view();
-            self.publish_members(now);
+            self.publish_members();
         }
         let (topo, unready) = (self.core.topology(), self.readiness.obstacle(&self.shared, &self.core));
         let unserved: Vec<String> =
@@ -114,11 +114,20 @@ impl<E: Env> Driver<E> {
             || self.shared.view.load().as_ref().is_none_or(|view| (view.is_ok, view.can_fail_over) != present)
     }
 
-    fn publish_members(&mut self, now: Mono) {
-        let (topo, membership) = (self.core.topology(), self.core.membership());
-        let failed_for = |node| membership.failed_since(node).map(|at| now.since(at));
+    /// `replaced`: primaries that have just lost their role. Their silence is the reason for that, so it is told however short it is.
+    pub(super) fn tell_who_is_silent(&mut self, replaced: &[NodeId]) {
+        let (membership, now) = (self.core.membership(), self.shared.env.now().mono);
         let patience = Duration::from_millis(self.settings.node_timeout_ms);
-        self.silent.look(topo, patience, failed_for).into_iter().for_each(|line| self.tell(line));
+        let failed_for = |node| membership.failed_since(node).map(|at| now.since(at));
+        let patience_with = |node| if replaced.contains(&node) { Duration::ZERO } else { patience };
+        for line in self.silent.look_at_each(self.core.topology(), patience_with, failed_for) {
+            self.tell(line);
+        }
+    }
+
+    fn publish_members(&mut self) {
+        self.tell_who_is_silent(&[]);
+        let (topo, membership) = (self.core.topology(), self.core.membership());
         let addresses = self.bus.addresses();
         self.shared.control.link_count.store(addresses.len(), Ordering::Relaxed);
         let reports: Vec<(NodeId, usize)> =
