@@ -39,3 +39,21 @@ fn clusters_share_their_indexes() {
     let [eu, us] = [(); 2].map(|()| Cluster::new().start());
     indexes_are_shared(&eu[0].server, &us[0].server);
 }
+
+#[test]
+fn a_field_that_is_lost_against_another_region_is_a_conflict() {
+    let [eu, us] = regions::start(&[]);
+    eu.client().ok("FT.CREATE fish SCHEMA title TEXT");
+    wait_for(&us, "FT._LIST", "fish");
+    us.client().ok("FT.ALTER fish SCHEMA ADD size NUMERIC");
+    wait_for(&eu, "FT.INFO fish", "size");
+    assert_eq!([&eu, &us].map(|region| regions::status(region, "conflicts")), ["0", "0"]);
+
+    // The change of `eu` may arrive before `us` has noted its own.
+    us.client().ok("REGION PAUSE eu");
+    us.client().ok("FT.ALTER fish SCHEMA ADD river TAG");
+    eu.client().ok("FT.ALTER fish SCHEMA ADD ocean TAG");
+    us.client().ok("REGION RESUME eu");
+    let conflicts = || [&eu, &us].map(|region| region.run("REGION CONFLICTS")).concat();
+    eventually_or("it is counted", || conflicts().contains("fish"), conflicts);
+}

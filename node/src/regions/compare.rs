@@ -129,7 +129,7 @@ impl<E: Env> Round<'_, E> {
             match self.compare_range(range).await {
                 Ok(count) => (slots, failures) = (&slots[count..], 0),
                 Err(why) => {
-                    result = Err(format!("{}: {why}", self.address));
+                    result = Err(why);
                     (slots, failures) = (&slots[range.iter().count()..], failures + 1);
                 }
             }
@@ -186,8 +186,9 @@ impl<E: Env> Round<'_, E> {
         let (version, first, last) = (VERSION.to_string(), range.first.to_string(), range.last.to_string());
         let request =
             [b"REGION", &b"DIGEST"[..], version.as_bytes(), first.as_bytes(), last.as_bytes(), &skipped];
-        let reply = call(&mut connection, &request).await?;
-        let other = SlotDigests::read(&reply).ok_or("its reply to REGION DIGEST has no known form")?;
+        let reply =
+            call(&mut connection, &request).await.map_err(|why| format!("{}: {why}", self.address))?;
+        let other = SlotDigests::read(&reply).ok_or("a reply to REGION DIGEST has no known form")?;
         self.connection = Some(connection);
 
         let (shared, began) = (self.shared.clone(), self.shared.env.now().mono);

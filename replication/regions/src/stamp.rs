@@ -51,6 +51,11 @@ impl Stamp {
         self.0 >> MS_SHIFT <= (MS_MAX + MS_MAX / 16) as u64
     }
 
+    /// The first stamp of a region at a time.
+    #[doc(hidden)]
+    pub fn at(time: WallMs, region: Region) -> Stamp {
+        Stamp::default().next(region, time)
+    }
     pub fn region(self) -> Region {
         Region::new((self.0 & REGION_MASK) as u8).expect("four bits")
     }
