@@ -37,6 +37,45 @@ fn a_small_region_evicts_nothing_that_a_large_one_has_room_for() {
     all_come_to(&[&eu], "DBSIZE", "0");
 }
 
+fn evict_all(server: &Server) {
+    write(server, &["CONFIG SET maxmemory-policy allkeys-lru maxmemory 1"]);
+    eventually("it has evicted all", || server.run("DBSIZE") == "0");
+    write(server, &["CONFIG SET maxmemory 100mb"]);
+}
+
+#[test]
+fn a_write_to_an_evicted_key_waits_for_it_or_is_refused() {
+    let [eu, us] = regions::start(&[]);
+    write(&eu, &["MSET log abc count 7 script 1 apart 1", "SADD admins ann bob"]);
+    settle(&[&eu], 1);
+    rest(&[&eu, &us]);
+    evict_all(&us);
+    let lines = ["APPEND log d", "SREM admins bob", "EVAL return(redis.call('incr',KEYS[1])) 1 script"];
+    assert_eq!(lines.map(|line| us.run(line)), ["4", "1", "2"]);
+    let mut client = us.client();
+    assert_eq!(["MULTI", "INCR count", "EXEC"].map(|line| client.run(line)), ["OK", "QUEUED", "8"]);
+    apart([&eu, &us], || {
+        eventually("it is refused", || us.run("INCR apart").ends_with("no other region is reachable"));
+    });
+    all_come_to(&[&us], "INCR apart", "2");
+    all_come_to(&[&eu], "MGET log count script apart", "abcd 8 2 2");
+    all_come_to(&[&eu, &us], "SMEMBERS admins", "ann");
+}
+
+#[test]
+fn a_write_over_several_shards_fetches_its_evicted_keys() {
+    let (eu, us) = (Cluster::new().shards(2).start(), Server::shoal(&["--save", ""]));
+    regions::unite(&[&eu[0].server, &us]);
+    write(&us, &["MSET b 1 c 2 d 3", "SADD a x"]);
+    settle(&[&us], 1);
+    (0..2).for_each(|shard| evict_all(&eu[shard].server));
+    let mut client = Client::connect(eu[0].open_router()).unwrap();
+    assert_eq!(client.run("RENAME b a"), "OK");
+    let replies = ["MULTI", "INCR c", "INCR d", "EXEC"].map(|line| client.run(line));
+    assert_eq!(replies[3], "3 4");
+    all_come_to(&[&us], "MGET a b c d", "1 (nil) 3 4");
+}
+
 #[test]
 fn regions_with_the_same_room_evict_for_each_other() {
     let [eu, us] = regions::start(&["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"]);

@@ -111,6 +111,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         if looks % LOOKS_PER_COUNT == 0 {
             upkeep.limit.look(&shared);
             caches::count_reads(&shared, &mut upkeep.reads);
+            shared.regions.data.tidy_recalls();
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -221,9 +222,22 @@ impl<E: Env> Upkeep<E> {
         // An older release would delete a key that is recalled.
         let is_older = |other| self.shared.regions.lowest_level(other) < Some(FeatureLevel::BOUNDED_REGIONS);
         let has_older = registry.is_some_and(|registry| registry.members().others.iter().any(is_older));
+        let recalls = &self.shared.regions.data.recalls;
+        recalls.is_understood.store(!has_older, Ordering::Relaxed);
+        recalls.has_link.store(registry.is_some_and(|registry| self.can_recall(registry)), Ordering::Relaxed);
         if has_older || caches::evicts_alone(&self.shared) {
             self.alone_at = self.shared.env.now().mono;
         }
+    }
+
+    /// Whether a recall can end: some region is reachable, or there is no other.
+    fn can_recall(&self, registry: &Registry) -> bool {
+        let is_up = |region: Region| {
+            self.links.contains_key(&region)
+                && self.shared.regions.with_peer(region, |peer| peer.links.values().any(|link| link.is_up))
+        };
+        let others = registry.members().others;
+        others.is_empty() || others.iter().any(is_up)
     }
 
     /// Finds the slots that have counters whose sums can be written, stamps of a wrong clock, or keys to recall.

@@ -3,6 +3,7 @@
 //! Such a key leaves its name, and no record. Its removal is put off until the key changes. A command that deletes or replaces it then
 //! removes it as usual. Ranges and expiry times that other regions give a string leave it evicted. Any other change *recalls* it: that
 //! is a removal which each region that has the key refuses, as with R14. So the whole key comes back, or is gone everywhere.
+//! A command that needs the key recalls it too, and runs when [`RegionLedger::awaits_recall`] says that nothing more will come.
 //!
 //! Invariant: a key that is listed here has no record, except for a string's ranges and expiry time from other regions.
 
@@ -13,6 +14,7 @@ use crate::ledger::{decode_expiry, encode_expiry};
 use crate::receive::Merge;
 use crate::wire::{Damaged, In, Out};
 use crate::{Kind, Region, RegionLedger, Stamp, Write};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The [`Item::expired`] of a recall. No region gives this stamp. An older release takes the removal for an expiry.
@@ -128,6 +130,37 @@ impl RegionLedger {
     pub fn is_recalling(&self, key: &[u8], kind: Kind) -> bool {
         self.record(Address::clear(key, kind)).is_some_and(|clear| clear.expired == Some(RECALL))
     }
+    /// Which of these kinds a key has that is recalled, if some of it may still be on its way to the region `me`.
+    pub fn awaits_recall(
+        &self,
+        key: &[u8],
+        kinds: impl IntoIterator<Item = Kind>,
+        me: Region,
+    ) -> Option<Kind> {
+        let records = self.records.some_of(key);
+        kinds.into_iter().take_while(|_| !records.is_empty()).find(|kind| {
+            let Some(recall) = self.record(removal_of(key, *kind)).filter(|item| is_recall(item)) else {
+                return false;
+            };
+            // A region reports that it has a change only behind its answer to it.
+            let stamp = recall.changes.get(me).unwrap_or(recall.changes.greatest());
+            let is_answer = |item: &Cow<'_, Item>| self.shows_whole_key(item, &recall, me);
+            stamp > self.cut() && (matches!(kind, Kind::Whole(_)) || !records.iter().any(is_answer))
+        })
+    }
+    /// Whether a record of a collection proves that its recall was answered, so that the reports of third regions need not be waited for.
+    fn shows_whole_key(&self, item: &Item, recall: &Item, me: Region) -> bool {
+        // A region writes all items again in one step, and its position moves only behind the last of them.
+        let is_answer =
+            |by| item.version == recall.version.revived(by) && self.progress.has(me, item.changes.of(by));
+        // Commands here have waited for the answer.
+        let is_written_here = item.made_at().region() == me && item.made_at() > recall.changes.greatest();
+        is_written_here || item.version.reviver.is_some_and(is_answer)
+    }
+    /// Whether a recall is among the changes that some region may still lack.
+    pub fn has_recalls(&self) -> bool {
+        self.records.after(0).any(|entry| is_recall(&entry.state.item()))
+    }
     pub fn has_evicted(&self, key: &[u8]) -> bool {
         self.evicted.keys.contains_key(key)
     }
@@ -136,7 +169,25 @@ impl RegionLedger {
     }
 }
 
+/// The record that removes a key as a whole.
+fn removal_of(key: &[u8], kind: Kind) -> Address<'_> {
+    match kind {
+        Kind::Whole(_) => Address::item(key, kind, b""),
+        Kind::Collection(_) => Address::clear(key, kind),
+    }
+}
+
+fn is_recall(item: &Item) -> bool {
+    item.expired == Some(RECALL) && item.version.is_removed()
+}
+
 impl Write<'_> {
+    /// Deletes a key of which nothing has come back yet. What is on its way is removed when it arrives (R33).
+    #[doc(hidden)]
+    pub fn delete_recalled(&mut self, key: &[u8], kind: Kind) {
+        self.note_key_removal(key, kind, None);
+    }
+
     /// Has the regions that keep an evicted key send it again.
     #[doc(hidden)]
     pub fn recall(&mut self, key: &[u8]) {

@@ -126,6 +126,18 @@ pub(super) fn exec(
         return Ok(if context.has_far_partners() { Outcome::NeedsGate } else { Outcome::again_later() });
     }
     let is_broken = !is_held && transaction::is_watch_broken(session, &mut keys);
+    // A transaction that holds its slots was checked before, but a router may read more keys under its hold.
+    let is_unchecked = !is_held || step.is_some_and(|step| step != Step::Write);
+    if keys.may_lack_keys()
+        && is_unchecked
+        && !is_broken
+        && !context.status.is_replica
+        && let Some(absence) = keys.recall_for_queue(session)
+    {
+        conclude(context, session, &mut keys, &slots);
+        // No key can arrive in a slot that is held.
+        return if is_held { Err(absence.error()) } else { absence.wait_or_refuse() };
+    }
     if !is_broken && transaction::lacks_values(session, &mut keys) {
         conclude(context, session, &mut keys, &slots);
         return Ok(Outcome::Cold);

@@ -323,6 +323,11 @@ fn check<'g>(
         out.null_array();
         return Ok(Some(Outcome::Done));
     }
+    if keys.may_lack_keys()
+        && let Some(absence) = keys.recall_for_queue(session)
+    {
+        return absence.wait_or_refuse().map(Some);
+    }
     if !is_probed {
         return Ok(None);
     }

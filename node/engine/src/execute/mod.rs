@@ -33,6 +33,7 @@ mod version;
 pub(crate) mod waiting;
 
 use crate::keys::{Keys, SLOT_HELD, blocking};
+use crate::regions::Absence;
 use crate::regions::home::refuse_abroad;
 use crate::spec::table::Spec;
 use crate::spec::{FlowCommand, Group, Handler, flag};
@@ -699,6 +700,12 @@ pub(crate) fn run_one(
     };
     let start = out.len();
     let dirty = keys.effects.dirty;
+    if keys.may_lack_keys()
+        && spec.is_write()
+        && let Some(absence) = keys.recall_for(spec, args)
+    {
+        return refuse_absent(spec, absence, keys, waiting, out);
+    }
     let mut cx = Cx::new(args, keys, out, &mut context.local.rng, waiting);
     let result = run(&mut cx);
     let (unfinished, replay) = (cx.unfinished, cx.replay);
@@ -737,6 +744,26 @@ pub(crate) fn run_one(
         keys.end_command(spec, keys.effects.dirty > dirty);
     }
     unfinished
+}
+
+/// Ends a write that needs a key which only other regions have: it runs again later if it may wait, or gets an error.
+#[cold]
+fn refuse_absent(
+    spec: &Spec,
+    absence: Absence,
+    keys: &mut Keys<'_>,
+    waiting: Waiting,
+    out: &mut Reply,
+) -> Option<Unfinished> {
+    keys.record_notes(false);
+    if absence == Absence::Coming && matches!(waiting, Waiting::Allowed) {
+        return Some(Unfinished::Again(Again::Paused(Slot::default())));
+    }
+    let error = absence.error();
+    keys.stats.commands[spec.id].rejected.add(1);
+    keys.stats.count_error(error.code());
+    out.error(&error.to_string());
+    None
 }
 
 /// Keeps in mind what a client has read that wants to be told when it changes. The slots are still locked.

@@ -538,6 +538,10 @@ pub(super) enum Step {
 }
 
 impl Multi {
+    /// Whether its commands are a router's, which runs a command on copies of the keys.
+    pub(crate) fn is_lending(&self) -> bool {
+        self.lending.is_some()
+    }
     pub fn push(&mut self, spec: &'static Spec, args: Args) {
         self.push_as(spec, args, spec.command.flags);
     }

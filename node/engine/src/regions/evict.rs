@@ -1,5 +1,6 @@
 //! An eviction that other regions do not share (R31 of the crate `regions`).
 
+use super::recall::awaited_kind;
 use super::record::conclude;
 use super::types::kind_of;
 use super::types::string::is_hyperloglog;
@@ -9,6 +10,7 @@ use crate::keys::evict::Obstacle;
 use crate::keys::guests::in_memory;
 use crate::keys::notes::Opening;
 use proto::Slot;
+use regions::{Members, SlotLedger};
 use std::sync::atomic::Ordering::Relaxed;
 use storage::{ColdValue, Entry, Keyspace, Kind, ValueRef};
 
@@ -45,6 +47,9 @@ impl Regions {
         if is_replaced_by_additions(entry) {
             return Some(Obstacle::Type);
         }
+        if self.recalls.is_awaited(slot, entry.key()) {
+            return Some(Obstacle::Unsettled);
+        }
         let cell = self.cell(slot);
         let own = cell.ledger.as_ref().filter(|own| !own.ledger.is_settled(entry.key()))?;
         match self.is_cut_off.load(Relaxed) && own.ledger.is_changed_only_by(entry.key(), self.members().me) {
@@ -80,6 +85,7 @@ impl Keys<'_> {
         let own = cell.open().0;
         own.extras.delete(key);
         own.ledger.note_evicted(key, kind, expiry_ms);
+        regions.recalls.note_lacking();
         let piece = self.engine.feed.is_attached().then_some(&mut piece);
         conclude(regions, &regions.members(), slot, own, &mut self.unit, piece);
         true
@@ -93,7 +99,11 @@ impl Keys<'_> {
     /// A key that is not here was to be deleted. Other regions may have it.
     #[inline]
     pub(crate) fn note_missing(&mut self, key: &[u8]) {
-        if self.with_ledger(key, |own, _| own.ledger.has_evicted(key)) == Some(true) {
+        let is_elsewhere = |own: &SlotLedger, members: Members| {
+            own.ledger.has_evicted(key)
+                || self.may_lack_keys() && awaited_kind(&own.ledger, key, members.me).is_some()
+        };
+        if self.with_ledger(key, is_elsewhere) == Some(true) {
             self.note_opening(key, Opening::Evicted);
         }
     }

@@ -88,6 +88,7 @@ fn adopt(cx: &mut Cx, regions: &Regions, slot: Slot, batch: Option<&[u8]>) -> Re
 fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) -> Result<(), Error> {
     let (members, mut cell) = (regions.members(), regions.cell_to_use(slot));
     cell.take_piece(piece)?;
+    regions.recalls.note_lacking();
     piece::push(&mut keys.unit, piece);
     if !cell.is_filled() {
         return Ok(());

@@ -19,6 +19,7 @@ pub mod losses;
 mod notes;
 pub mod piece;
 mod prefetch;
+mod recall;
 mod receive;
 mod record;
 pub mod send;
@@ -36,6 +37,9 @@ pub use admit::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 pub(crate) use admit::{admit, admit_graph, admit_write};
 pub use fill::LOAD;
 pub use home::Errand;
+pub(crate) use recall::Absence;
+#[doc(hidden)]
+pub use recall::Recalls;
 pub use receive::{APPLY, ApplyEncoder, CLOCK_ERROR, apply_ahead};
 pub use slot_set::SlotSet;
 pub use state::{Ledgers, NotedConflict, Regions, Totals};

@@ -62,7 +62,10 @@ impl Regions {
                 ));
             }
             (NO_LEDGERS, _) => drop(self.replace_ledgers(None)),
-            (slot, _) => self.cell_to_use(Slot::new(slot).ok_or(DAMAGED)?).take_piece(piece)?,
+            (slot, _) => {
+                self.cell_to_use(Slot::new(slot).ok_or(DAMAGED)?).take_piece(piece)?;
+                self.recalls.note_lacking();
+            }
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Puts the notes of a command that has ended into the ledgers of its slots, which are still locked.
 
+use super::recall::awaited_kind;
 use super::state::Cell;
 use super::types::json::Difference;
 use super::types::{Item, kind_of, rule_of, rule_of_kind, series};
@@ -44,6 +45,9 @@ impl Keys<'_> {
         let (members, mut cell) = (regions.members(), regions.cell_to_use(slot));
         let (is_first, own) = (regions.mark_written(slot, members.others), cell.open().0);
         let previous = own.ledger.last_own_change();
+        if regions.recalls.may_lack_keys() && before.kind.is_none() {
+            Recorder::new(own, members.me, WallMs(self.now_ms), key).delete_recalled();
+        }
         own.ledger.note_replaced(key, kind, entry.expire_ms(), members.me, WallMs(self.now_ms));
         conclude(
             regions,
@@ -101,7 +105,11 @@ impl Keys<'_> {
                     after = None;
                 }
                 has_stream |= after.is_some_and(|entry| entry.kind() == storage::Kind::Stream);
-                Recorder::new(own, members.me, now, key).all(of_key, bytes, after, has_changed);
+                let mut recorder = Recorder::new(own, members.me, now, key);
+                if regions.recalls.may_lack_keys() && replaces_missing_key(of_key, after, has_changed) {
+                    recorder.delete_recalled();
+                }
+                recorder.all(of_key, bytes, after, has_changed);
             }
             if own.has_changes() {
                 regions.mark_written(slot, members.others);
@@ -134,7 +142,10 @@ impl Keys<'_> {
     pub(crate) fn record_flush(&mut self, slots: impl Iterator<Item = Slot>) {
         let Some(regions) = self.regions else { return };
         let (members, mut piece) = (regions.members(), Vec::new());
-        let evicted = regions.slots_where(|own| own.ledger.evicted_keys().len() > 0);
+        let may_lack_keys = regions.recalls.may_lack_keys();
+        let evicted = regions.slots_where(|own| {
+            own.ledger.evicted_keys().len() > 0 || may_lack_keys && own.ledger.has_recalls()
+        });
         for slot in slots.chain(evicted).collect::<SlotSet>().iter() {
             let guard = self.locks.guard(slot);
             let mut cell = regions.cell_to_use(slot);
@@ -155,6 +166,11 @@ impl Keys<'_> {
             }
             for key in Vec::from_iter(own.ledger.evicted_keys().map(<[u8]>::to_vec)) {
                 Recorder::new(own, members.me, WallMs(self.now_ms), &key).delete();
+            }
+            if may_lack_keys && own.ledger.has_recalls() {
+                for key in Vec::from_iter(own.ledger.unsettled_keys().into_iter().map(<[u8]>::to_vec)) {
+                    Recorder::new(own, members.me, WallMs(self.now_ms), &key).delete_recalled();
+                }
             }
             regions.mark_written(slot, members.others);
             conclude(
@@ -202,9 +218,21 @@ pub(super) fn conclude(
 pub(super) fn recall_some(own: &mut SlotLedger, parts: usize, me: Region, now: WallMs) -> bool {
     let count = own.ledger.evicted_keys().len().div_ceil(parts).min(FORGOTTEN_MAX);
     for key in Vec::from_iter(own.ledger.evicted_keys().take(count).map(<[u8]>::to_vec)) {
-        Recorder::new(own, me, now, &key).write().recall(&key);
+        recall(own, &key, me, now);
     }
     count > 0
+}
+
+/// Has other regions send a key again that the slot has evicted.
+pub(super) fn recall(own: &mut SlotLedger, key: &[u8], me: Region, now: WallMs) {
+    Recorder::new(own, me, now, key).write().recall(key);
+}
+
+/// Whether a command has deleted a key that was not here, or has made it without naming its items.
+fn replaces_missing_key(notes: &[Noted], after: Option<Entry<'_>>, has_changed: bool) -> bool {
+    let is_made = has_changed && after.is_some() && notes.iter().all(is_opening);
+    before(notes).is_some_and(|before| before.kind.is_none())
+        && (is_made || notes.iter().any(|noted| matches!(noted.note, Note::Opened(Opening::Evicted, _))))
 }
 
 /// Makes the changes of one key again, for the ledger alone.
@@ -242,6 +270,15 @@ impl<'a> Recorder<'a> {
         let key = self.key;
         self.write().delete(key);
         self.extras.delete(key);
+    }
+
+    /// A key that is on its way back must not return after a command has deleted or replaced it.
+    #[cold]
+    fn delete_recalled(&mut self) {
+        let key = self.key;
+        if let Some(kind) = awaited_kind(self.ledger, key, self.me) {
+            self.write().delete_recalled(key, kind);
+        }
     }
 
     /// `after`: the key as it is now.

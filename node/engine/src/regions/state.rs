@@ -3,6 +3,7 @@
 use super::home::Terms;
 use super::losses::{Losses, Stage};
 use super::prefetch::Hints;
+use super::recall::Recalls;
 use super::slot_set::{Marks, SlotSet};
 use proto::lock;
 use proto::{Slot, WallMs};
@@ -36,6 +37,8 @@ pub struct Regions {
     /// With a lower `maxmemory` another region would keep a key for longer than this node does. 0: that is not known yet, so it may.
     #[doc(hidden)]
     pub evicts_for_all_from: AtomicU64,
+    #[doc(hidden)]
+    pub recalls: Recalls,
     /// Some region has not been heard of for long.
     #[doc(hidden)]
     pub is_cut_off: AtomicBool,
@@ -269,7 +272,9 @@ impl Regions {
             return Vec::new();
         }
         let replaced = |slot| self.cell(slot).replace(next.and_then(|next| next.cell(slot).ledger.take()));
-        Slot::all().filter_map(|slot| Some((slot, replaced(slot)?))).collect()
+        let before = Slot::all().filter_map(|slot| Some((slot, replaced(slot)?))).collect();
+        self.recalls.note_lacking();
+        before
     }
 
     pub fn totals(&self) -> Totals {

@@ -298,6 +298,9 @@ pub(crate) fn execute(
         needs_gate: prepared.known.source.needs_gate().load(Ordering::Relaxed),
         slots: &slots,
     };
+    let may_write = script.bounds.may_act
+        && !prepared.known.flags.has(ScriptFlags::NO_WRITES)
+        && !context.status.is_replica;
     let (token, wants_token) = match exclusion::take(context, session, &script)? {
         Taken::Runs(token) => (token, false),
         Taken::TakesTokenLater => (None, true),
@@ -330,6 +333,13 @@ pub(crate) fn execute(
     if let Err(error) = may_run {
         execute::conclude(context, session, &mut keys, &slots);
         return Err(error);
+    }
+    if keys.may_lack_keys()
+        && may_write
+        && let Some(absence) = keys.recall_for(spec, args)
+    {
+        execute::conclude(context, session, &mut keys, &slots);
+        return absence.wait_or_refuse();
     }
     if keys.lacks_values(spec, args) {
         execute::conclude(context, session, &mut keys, &slots);

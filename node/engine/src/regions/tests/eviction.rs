@@ -1,6 +1,7 @@
 //! Keys that one region evicts, and the other keeps.
 
 use super::manual::{Lines, VALUES};
+use super::recall::write;
 use super::{World, region};
 use crate::regions::losses::{Offer, Stage};
 use crate::regions::piece;
@@ -10,21 +11,21 @@ use regions::{RegionSet, Stamp};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Region 1 evicts all that it may.
-fn evict_all(world: &mut World) {
+pub(super) fn evict_all(world: &mut World) {
     let runner = world.runner(1);
     (runner.settings.maxmemory, runner.settings.maxmemory_policy) = (1, EvictionPolicy::AllKeysLru);
     _ = runner.make_room();
     runner.settings.maxmemory = 0;
 }
 
-fn is_never_evicted(value: &Lines) -> bool {
+pub(super) fn is_never_evicted(value: &Lines) -> bool {
     ["XADD", "PF", "BF", "CF", "CMS", "TOPK", "TDIGEST", "FT"]
         .iter()
         .any(|prefix| value.make.starts_with(prefix))
 }
 
 /// Both regions have had what these lines make, and region 1 has evicted it.
-fn evicted(lines: &str) -> World {
+pub(super) fn evicted(lines: &str) -> World {
     let mut world = World::new(2);
     lines.split("; ").for_each(|line| _ = world.run(0, line));
     world.settle(lines);
@@ -53,7 +54,7 @@ fn a_string_stays_evicted_while_others_set_its_bits_and_comes_back_with_them() {
     world.flow(0, 1);
     assert_eq!(world.run(1, "EXISTS k"), ":0\r\n");
     world.fail_over(1);
-    world.run(1, "SETBIT k 17 1");
+    write(&mut world, "SETBIT k 17 1");
     world.settle("");
     assert_eq!(world.run(1, "BITCOUNT k"), ":3\r\n");
 }
@@ -79,28 +80,31 @@ fn what_adds_to_an_evicted_key_adds_to_what_the_other_region_has() {
         ("RPUSH k a", "RPUSH k b", "LINDEX k 0", "$1\r\na\r\n"),
     ] {
         let mut world = evicted(lines);
-        world.run(1, line);
+        write(&mut world, line);
         world.settle(line);
         assert_eq!(world.run(1, question), expected, "{line}");
     }
 }
 
 #[test]
-fn the_removal_of_all_that_an_evicted_key_has_got_since_leaves_the_rest() {
+fn a_removal_from_a_key_that_has_partly_returned_leaves_the_rest() {
     for (lines, addition, removal) in [
         ("ZADD k 100 a", "ZADD k 5 n", "ZREMRANGEBYSCORE k 0 10"),
         ("ZADD k 100 a", "ZADD k 5 n", "ZREMRANGEBYRANK k 0 0"),
         ("ZADD k 100 a", "ZADD k 5 n", "ZPOPMIN k"),
         ("ARSET k 0 a", "ARSET k 9 n", "ARDEL k 9"),
         ("ARSET k 0 a", "ARSET k 9 n", "ARDELRANGE k 5 10"),
-        ("SADD k a", "SADD k n", "SPOP k 5"),
+        ("SADD k a", "SADD k n", "SREM k n"),
         ("HSET k a 1", "HSET k n 1", "HGETDEL k FIELDS 1 n"),
-        ("RPUSH k a", "RPUSH k n", "LTRIM k 1 0"),
+        ("RPUSH k a", "RPUSH k n", "LTRIM k 0 -2"),
         ("VADD k VALUES 1 1 a", "VADD k VALUES 1 2 n", "VREM k n"),
     ] {
         let mut world = evicted(lines);
         let expected = world.sites[0].primary.digests();
-        [addition, removal].iter().for_each(|line| _ = world.run(1, line));
+        // Only the addition has arrived when the removal is sent.
+        world.run(0, addition);
+        world.flow(0, 1);
+        write(&mut world, removal);
         world.settle(removal);
         assert_eq!(world.sites[1].primary.digests(), expected, "{removal}");
     }

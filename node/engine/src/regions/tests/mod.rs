@@ -8,6 +8,7 @@ mod histories;
 mod last_set;
 mod manual;
 mod models;
+mod recall;
 mod series;
 mod streams;
 mod table;
@@ -20,6 +21,7 @@ use crate::{Feed, Session, Table, Unit};
 use proto::Slot;
 use regions::{Region, RegionSet, Registry};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use storage::MemDisk;
 use storage::digest::Digest;
@@ -65,6 +67,8 @@ impl Node {
         runner.engine.feed = stream.clone();
         let members: String = (0..count).map(|n| format!("region:{n} {n:x} r{n}\n")).collect();
         stream.regions.set_registry(Registry::from_text(&format!("{members}region:self 1 {number} online")));
+        stream.regions.recalls.has_link.store(true, Relaxed);
+        stream.regions.recalls.is_understood.store(true, Relaxed);
         Node { runner, stream }
     }
 
