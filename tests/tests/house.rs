@@ -194,7 +194,7 @@ fn every_cited_rule_is_in_the_manual() {
     let manual = std::fs::read_to_string(root().join("docs/protocol.md")).expect("the protocol");
     let is_rule = |word: &&str| {
         word.len() <= 3
-            && word.starts_with(['A', 'B', 'C', 'W', 'D', 'S', 'T'])
+            && word.starts_with(['A', 'B', 'C', 'W', 'D', 'R', 'S', 'T'])
             && word[1..].parse::<u8>().is_ok_and(|number| number > 0)
     };
     let mut cited = BTreeSet::new();
