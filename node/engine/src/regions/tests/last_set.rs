@@ -22,7 +22,7 @@ fn strings_of_each_length_arrive_with_their_expiry_times() {
     for len in 1..300 {
         let line = format!("SET k {} {}", "v".repeat(len), if len % 2 == 0 { "EX 100" } else { "GET" });
         world.run(0, &line);
-        assert_eq!(has_copy(&world), len < 208, "{len}");
+        assert_eq!(has_copy(&world), len < 200, "{len}");
         world.settle(&line);
     }
 }

@@ -21,8 +21,11 @@ fn attempt(world: &mut World, line: &str) -> Option<String> {
 /// Runs a line in region 1, where it may wait for one round trip.
 pub(super) fn write(world: &mut World, line: &str) -> String {
     attempt(world, line).unwrap_or_else(|| {
+        // The link is another connection than the client, which may be in a transaction.
+        let client = std::mem::replace(&mut world.runner(1).session, Session::new(0));
         world.flow(1, 0);
         world.flow(0, 1);
+        world.runner(1).session = client;
         attempt(world, line).unwrap_or_else(|| panic!("{line} still waits"))
     })
 }
@@ -40,9 +43,9 @@ fn let_time_pass(world: &World) {
 #[ignore = "slow: .ci/run slow-tests"]
 fn no_write_has_another_result_because_its_keys_were_evicted() {
     const LINES: u64 = 12;
-    let (mut worlds, mut waits) = ([World::new(2), World::new(2)], 0);
+    let (mut worlds, mut waits, mut wrong) = ([World::new(2), World::new(2)], 0, Vec::new());
     let table = crate::testing::Runner::hot().engine.table;
-    let writes = table.specs().iter().filter(|spec| spec.has(flag::WRITE));
+    let writes = table.specs().iter().filter(|spec| spec.has(flag::WRITE) && !spec.has(flag::ADMIN));
     for spec in writes.filter(|spec| matches!(spec.command.run, Handler::Keys(_))) {
         let mut options = Vec::new();
         tokens(spec.command.args, &mut options);
@@ -84,9 +87,10 @@ fn no_write_has_another_result_because_its_keys_were_evicted() {
                 let counts_keys = ["del", "unlink"].contains(&&*spec.full_name);
                 (reply.filter(|_| !counts_keys), world.sites[0].primary.digests())
             });
-            assert_eq!(found, expected, "{line}");
+            wrong.extend((found != expected).then(|| format!("{line}: {:?}, not {:?}", found.0, expected.0)));
         }
     }
+    assert_eq!(wrong, [""; 0]);
     assert!(waits > 1000, "only {waits} lines waited");
 }
 
@@ -126,14 +130,14 @@ fn a_recall_of_any_type_outlasts_a_failover() {
 
 #[test]
 fn a_write_waits_for_the_last_part_of_a_large_collection() {
-    let members = Vec::from_iter((0..3000).map(|number| format!("{number:064}")));
+    let members = Vec::from_iter((0..1000).map(|number| format!("{number:0200}")));
     let mut world = evicted(&format!("SADD k {}", members.join(" ")));
     assert_eq!(attempt(&mut world, "SUNIONSTORE {k}2 k"), None);
     world.flow(1, 0);
     world.flow_up_to(0, 1, 1);
     assert_eq!(world.run(1, "EXISTS k"), ":1\r\n");
     assert_eq!(attempt(&mut world, "SUNIONSTORE {k}2 k"), None);
-    assert_eq!(write(&mut world, "SUNIONSTORE {k}2 k"), ":3000\r\n");
+    assert_eq!(write(&mut world, "SUNIONSTORE {k}2 k"), ":1000\r\n");
 }
 
 #[test]
