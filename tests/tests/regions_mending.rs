@@ -264,3 +264,33 @@ fn a_key_that_was_prolonged_while_a_region_was_down_outlives_its_snapshot() {
     tool(&us, &["resume", "eu"]);
     all_come_to(&[&us, &eu], "HGET session user", "7");
 }
+
+#[test]
+#[ignore = "needs the path of libfaketimeMT.so.1 in SHOAL_FAKETIME"]
+fn a_start_with_a_wrong_clock_waits_for_the_time_of_the_regions() {
+    use std::os::unix::fs::PermissionsExt;
+    let library = std::env::var("SHOAL_FAKETIME").expect("SHOAL_FAKETIME is set");
+    for shift in ["+1d", "-1d"] {
+        let [eu, mut us] = tests::regions::start(&[]);
+        us.client().ok("SET old 1 EX 3600");
+        settle(&[&eu, &us], 1);
+        us.shut_down("SAVE");
+        let (script, binary) = (us.dir.join("shifted"), tests::server::shoal_binary().display());
+        let variables = format!("LD_PRELOAD={library} FAKETIME={shift} FAKETIME_DONT_FAKE_MONOTONIC=1");
+        std::fs::write(&script, format!("#!/bin/sh\n{variables} exec {binary} \"$@\"\n")).unwrap();
+        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o700)).unwrap();
+        // It answers only when the first commands have arrived.
+        eu.freeze();
+        us.restart_as(&script, &["--save", ""]);
+        let mut client = us.client();
+        client.ok("EXISTS old");
+        client.send(&["SET", "new", "1", "EX", "3600"]).unwrap();
+        eu.signal(libc::SIGCONT);
+        assert_eq!(client.receive_text(), "OK");
+        settle(&[&eu, &us], 1);
+        for (server, key) in [(&eu, "old"), (&eu, "new"), (&us, "old"), (&us, "new")] {
+            let ttl: i64 = server.run(&format!("TTL {key}")).parse().unwrap();
+            assert!((3000..=3603).contains(&ttl), "{shift}: {key} has {ttl} s");
+        }
+    }
+}

@@ -10,8 +10,8 @@ use crate::env::Env;
 use crate::env::anchor::TOLERANCE_MS;
 use crate::shared::Shared;
 use proto::resp::{Reply, Value};
-use proto::{Now, lock};
-use regions::Region;
+use proto::{FeatureLevel, Now, lock};
+use regions::{Region, RegionSet};
 use std::time::Duration;
 
 /// A measurement counts for so long. It is off by half of its round trip at most, which must be far below the tolerance.
@@ -67,6 +67,7 @@ pub(super) fn steer<E: Env>(shared: &Shared<E>, is_sender: bool) {
     let own = clocks.own.unwrap_or(Reading { system, used: system, is_confirmed: false });
     clocks.own =
         is_sender.then(|| own.next(system, &others, shared.settings().engine.region_clock_max_ms as i64));
+    clocks.considered = clocks.others.keys().copied().collect();
     anchor.trust(clocks.own.map(|own| own.used));
     let off_ms = clocks.own.map_or(0, |own| own.system - own.used);
     if off_ms != 0 && !was_off {
@@ -77,6 +78,20 @@ pub(super) fn steer<E: Env>(shared: &Shared<E>, is_sender: bool) {
     } else if off_ms == 0 && was_off {
         tracing::info!("This node uses the system's clock again");
     }
+}
+
+/// Whether this node has chosen its time with the clocks of these regions in view, and uses it.
+pub(super) fn is_chosen_with<E: Env>(shared: &Shared<E>, regions: RegionSet) -> bool {
+    if shared.env.anchor().is_none() {
+        return true;
+    }
+    let tells_time =
+        |region: &Region| shared.regions.lowest_level(*region) >= Some(FeatureLevel::MENDING_REGIONS);
+    let wanted: RegionSet = regions.iter().filter(tells_time).collect();
+    let (now, clocks) = (shared.env.now(), lock(&shared.regions.clocks));
+    // The wall clock is cached, so it follows a choice some ms later.
+    clocks.considered.contains_all(wanted)
+        && clocks.own.is_none_or(|own| agree(own.used, now.wall.0 - mono_ms(now)))
 }
 
 /// Whether another region has agreed with the time that this node uses.

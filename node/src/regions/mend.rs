@@ -6,7 +6,7 @@
 //! Invariant: a primary sends nothing before its survey has ended. It would claim changes that it may have lost.
 
 use super::directory::{each_slot, is_serving, own_slots};
-use super::{Task, hello, speakers};
+use super::{Task, clock, hello, speakers};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::losses::Stage;
@@ -62,8 +62,8 @@ fn untold<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
         .collect()
 }
 
-/// Lets clients write once the slots that the node has lost by its restart are closed, or the other regions do not answer.
-/// A write to such a slot would stand on an old value.
+/// Lets clients write once the slots that the node has lost by its restart are closed and it has the regions' time, or the other regions
+/// do not answer. A write to such a slot would stand on an old value, and one by a wrong clock would get a wrong expiry time.
 pub(super) fn end_start<E: Env>(shared: &Shared<E>) {
     if !shared.regions.is_starting.load(Ordering::Acquire) {
         return;
@@ -76,7 +76,9 @@ pub(super) fn end_start<E: Env>(shared: &Shared<E>) {
         // Before the losses: a link notices them before it counts as told.
         let silent = untold(shared, &registry);
         let has_failed = |region| shared.regions.with_peer(region, |peer| !peer.error.is_empty());
-        let is_over = has_survey_timed_out(shared) || silent.iter().all(has_failed);
+        let answering = registry.members().others.without_all(registry.paused).without_all(silent);
+        let is_over = has_survey_timed_out(shared)
+            || silent.iter().all(has_failed) && clock::is_chosen_with(shared, answering);
         if !is_over || !shared.regions.data.losses.at(Stage::Noticed).is_empty() {
             return;
         }
