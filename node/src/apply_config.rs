@@ -16,6 +16,7 @@ impl<E: Env> Shared<E> {
         self.engine.rdb_version.store(settings.rdb_version as u16, Ordering::Relaxed);
         self.publish_limits(config, &settings);
         self.evict_clients();
+        crate::regions::takeover::note_change(self, &settings);
         self.settings.store(Arc::new(settings));
         self.renew_observe();
     }

@@ -1,5 +1,6 @@
 //! Home regions: writes of some keys are carried out in one region, wherever the client is.
 
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use tests::regions::{self, settle, wait_for_link};
 use tests::{Client, Cluster, Server, eventually};
@@ -244,4 +245,128 @@ fn commands_wait_for_a_home_that_comes_back() {
     });
     us.client().ok("REGION RESUME eu");
     assert_eq!([writer.receive_text(), waiter.receive_text()], ["1", "eu:jobs first"]);
+}
+
+/// Clients at these ports count while the home of the counters moves back and forth. No number may be given twice.
+fn count_while_the_home_moves(eu: &Server, us: &Server, ports: &[u16]) {
+    const KEYS: [&str; 2] = ["n:{a}", "n:{b}"];
+    let (counts, is_over) =
+        (Vec::from_iter(ports.iter().map(|_| AtomicUsize::new(0))), AtomicBool::new(false));
+    let count = |at: usize| {
+        let (mut client, mut replies) = (Client::connect(ports[at]).unwrap(), Vec::new());
+        for key in KEYS.iter().cycle().take_while(|_| !is_over.load(Relaxed)) {
+            let reply = client.run(&format!("INCR {key}"));
+            if !reply.ends_with("has been replaced meanwhile. Send the command again") {
+                replies.push((*key, reply.parse::<usize>().expect(&reply)));
+                counts[at].fetch_add(1, Relaxed);
+            }
+        }
+        replies
+    };
+    let move_homes = || {
+        for (turn, home) in ["us", "eu"].iter().cycle().take(6).enumerate() {
+            let value = format!("n:* {home}");
+            match turn {
+                0 | 1 => _ = regions::tool(eu, &["set", "region-home", &value]),
+                _ => {
+                    for server in if turn < 4 { [eu, us] } else { [us, eu] } {
+                        set_homes(server, &value);
+                    }
+                }
+            }
+            for count in &counts {
+                let before = count.load(Relaxed);
+                eventually("each client goes on", || count.load(Relaxed) > before + 3);
+            }
+        }
+    };
+    let mut replies: Vec<_> = thread::scope(|scope| {
+        let clients = Vec::from_iter((0..ports.len()).map(|at| scope.spawn(move || count(at))));
+        let moved = scope.spawn(move_homes).join();
+        is_over.store(true, Relaxed);
+        let replies = clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
+        moved.unwrap();
+        replies
+    });
+    replies.sort_unstable();
+    for of_key in replies.chunk_by(|a, b| a.0 == b.0) {
+        assert_eq!(of_key.iter().zip(1..).find(|((_, reply), due)| reply != due), None);
+    }
+}
+
+fn set_homes(server: &Server, value: &str) {
+    let reply = server.client().try_call(&["CONFIG", "SET", "region-home", value]).unwrap();
+    assert_eq!(reply.as_text(), Some("OK"));
+}
+
+#[test]
+fn a_counter_stays_exact_while_its_home_moves() {
+    let [eu, us] = regions::start(&["--region-home", "n:* eu", "--region-batch-ms", "20"]);
+    settle(&[&eu, &us], 1);
+    count_while_the_home_moves(&eu, &us, &[eu.port, us.port, eu.port, us.port]);
+}
+
+#[test]
+fn a_counter_stays_exact_while_its_home_moves_between_clusters() {
+    let args = ["--region-home", "n:* eu", "--region-batch-ms", "20", "--cluster-node-timeout", "15000"];
+    let [eu, us] = [0, 1].map(|witnesses| Cluster::new().shards(2).witnesses(witnesses).args(&args).start());
+    regions::unite(&[&eu[0].server, &us[0].server]);
+    settle(&[&eu[0].server, &eu[1].server, &us[0].server, &us[1].server], 1);
+    let ports = [&eu[0], &eu[1], &us[0], &us[2]].map(|node| node.open_router());
+    count_while_the_home_moves(&eu[0].server, &us[0].server, &ports);
+}
+
+#[test]
+fn a_new_home_says_what_it_waits_for() {
+    let [eu, us] = pair();
+    ["REGION PAUSE us", "INCR eu:n"].iter().for_each(|line| _ = eu.client().ok(line));
+    us.client().ok("CONFIG SET router-hold 100");
+    set_homes(&us, "eu:* us us:* us");
+    let fails_with = |cause: &str| {
+        let expected = format!(
+            "HOMEDOWN The home of this key, region us, waits for the former home, region eu, which {cause}"
+        );
+        eventually(cause, || us.run("INCR eu:n").starts_with(&expected));
+    };
+    fails_with("has another region-home");
+    assert!(us.run("EVAL return(redis.call('incr','eu:n')) 0").contains("HOMEDOWN"));
+    assert_eq!(["GET eu:n", "INCR us:n", "INCR n"].map(|line| us.run(line)), ["(nil)", "1", "1"]);
+    set_homes(&eu, "eu:* us us:* us");
+    fails_with("has not delivered its last writes");
+    eu.client().ok("REGION RESUME us");
+    assert_eq!(tests::wait_for("it is handed over", || us.run("INCR eu:n").parse::<u32>().ok()), 2);
+}
+
+#[test]
+fn a_lost_home_is_replaced() {
+    for (line, why) in
+        [("CONFIG SET router-hold 500", "cannot be reached"), ("REGION FORGET eu", "is forgotten")]
+    {
+        let [mut eu, us] = pair();
+        eu.kill();
+        wait_for_link(&us, "eu", "unreachable");
+        set_homes(&us, "eu:* us");
+        us.client().ok(line);
+        assert_eq!(us.run("INCR eu:n"), "1");
+        eventually("it warns", || us.log().contains(&format!("the former home eu {why}")));
+    }
+}
+
+#[test]
+fn a_forwarded_command_waits_until_the_regions_agree() {
+    let [eu, us, asia] = regions::start(&["--region-home", "n eu"]);
+    settle(&[&eu, &us, &asia], 2);
+    [&us, &eu].iter().for_each(|server| set_homes(server, "n us"));
+    let (mut plain, mut transaction) = (asia.client(), asia.client());
+    ["MULTI", "INCR n"].iter().for_each(|line| _ = transaction.ok(line));
+    for (client, words, name) in
+        [(&mut plain, &["INCR", "n"][..], "incr"), (&mut transaction, &["EXEC"], "exec")]
+    {
+        client.send(words).unwrap();
+        eventually("the former home has refused it", || !eu.info(&format!("cmdstat_{name}")).is_empty());
+    }
+    set_homes(&asia, "n us");
+    let mut replies = [plain.receive_text(), transaction.receive_text()];
+    replies.sort();
+    assert_eq!(replies, ["1", "2"]);
 }

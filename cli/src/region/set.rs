@@ -27,10 +27,13 @@ pub fn run(own: Primaries, others: &Others, directive: &str, value: &str, out: &
                 error.reason()
             ))
         };
-        nodes.extend(clients.map_err(unasked)?);
+        nodes.extend(clients.map_err(unasked)?.into_iter().map(|client| (name.clone(), client)));
+    }
+    if directive.eq_ignore_ascii_case("region-home") {
+        put_new_homes_first(&mut nodes, value);
     }
     let count = nodes.len();
-    for (done, client) in nodes.iter_mut().enumerate() {
+    for (done, (_, client)) in nodes.iter_mut().enumerate() {
         call(client, &["CONFIG", "SET", directive, value]).map_err(|error| {
             AdminError::Refused(format!("{done} of {count} nodes have the new value: {}", error.reason()))
         })?;
@@ -38,6 +41,17 @@ pub fn run(own: Primaries, others: &Others, directive: &str, value: &str, out: &
     out.set("nodes", count);
     out.done(format!("{count} nodes have the new value. Put it into their configuration files too."));
     Ok(())
+}
+
+/// A new home has writes wait until the former one has the value too. In the other order its own clients' writes would be refused there.
+fn put_new_homes_first(nodes: &mut [(String, Client)], value: &str) {
+    // Without the right to CONFIG GET all homes count as new.
+    let reply = call(&mut nodes[0].1, &["CONFIG", "GET", "region-home"]).ok();
+    let former = reply.as_ref().and_then(|reply| reply.as_list()?.get(1)?.as_text()).unwrap_or_default();
+    let [former, next] = [former, value].map(|value| Vec::from_iter(value.split_whitespace()));
+    let is_new = |pair: &&[&str]| !former.chunks_exact(2).any(|known| known == *pair);
+    let homes = Vec::from_iter(next.chunks_exact(2).filter(is_new).map(|pair| pair[1]));
+    nodes.sort_by_key(|(region, _)| !homes.contains(&region.as_str()));
 }
 
 /// To all nodes of a cluster, or to a single server and its replicas.

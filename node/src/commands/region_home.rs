@@ -9,13 +9,14 @@ use regions::Region;
 /// What the other region sends beside its client's commands. Scripts can call none of these.
 const OWN_RIGHTS: [&[u8]; 6] = [b"+region|home", b"+multi", b"+exec", b"+watch", b"+eval", b"+eval_ro"];
 
-/// `REGION HOME [MARK | ROUTE rule... | SYNC region]`
+/// `REGION HOME [MARK | ROUTE rule... | SYNC region | DRAIN region]`
 pub(super) fn run<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     match cx.args.len() {
         2 => {}
         // Commands that did not run are then answered as for a router.
         3 if cx.is_word(2, "MARK") => cx.session.marks_refusals = true,
         4 if cx.is_word(2, "SYNC") => return sync(cx),
+        4 if cx.is_word(2, "DRAIN") => return drain(cx),
         _ if cx.is_word(2, "ROUTE") => route(cx)?,
         _ => return Err(Error::Syntax),
     }
@@ -47,7 +48,7 @@ fn route<E: Env>(cx: &mut HostCx<E>) -> Result<(), Error> {
 
 /// Answers when that region has all that this one has written by now.
 fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
-    let region = u8::try_from(cx.int(3)?).ok().and_then(Region::new).ok_or(Error::NotInteger)?;
+    let region = region(cx)?;
     let user = cx.session.user().map_or(engine::acl::DEFAULT, |user| &user.name).to_vec();
     let (user, reply, shared) =
         (Some(user).filter(|_| cx.session.face != Face::Hop), cx.pending_reply(), cx.shared().clone());
@@ -56,4 +57,18 @@ fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
         reply.answer(|out| out.ok());
     });
     Ok(HostOutcome::Later)
+}
+
+/// Answers 1 if that region has all that this node has written by its earlier values of `region-home`, and 0 if that is not known.
+fn drain<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
+    let (region, reply, shared) = (region(cx)?, cx.pending_reply(), cx.shared().clone());
+    cx.shared().regions.spawn(move || async move {
+        let is_drained = crate::regions::takeover::drain(&shared, region).await;
+        reply.answer(|out| out.int(is_drained.into()));
+    });
+    Ok(HostOutcome::Later)
+}
+
+fn region<E: Env>(cx: &HostCx<E>) -> Result<Region, Error> {
+    u8::try_from(cx.int(3)?).ok().and_then(Region::new).ok_or(Error::NotInteger)
 }

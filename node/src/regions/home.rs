@@ -15,7 +15,7 @@ use crate::peer::{Connection, LinkEnd};
 use crate::shared::Shared;
 use engine::Session;
 use engine::execute::away::wait_of;
-use engine::regions::home::{Purpose, Terms};
+use engine::regions::home::{HOMES_DIFFER, Purpose, Terms, present_home};
 use engine::regions::{Errand, NO_REGION};
 use engine::spec::flag;
 use proto::resp::encode_command;
@@ -66,6 +66,8 @@ struct Lines<E: Env> {
 enum Failure {
     /// Nothing was sent, and the line may come back. With the reason.
     Unreachable(String),
+    /// That region does not take itself for the home, and has not run them.
+    Disowned,
     /// They may have run.
     Lost(String),
     /// What else is to be said of the home.
@@ -78,7 +80,7 @@ enum Failure {
 struct Trip<'a, E: Env> {
     shared: &'a Arc<Shared<E>>,
     lines: &'a Lines<E>,
-    errand: &'a Errand,
+    errand: &'a mut Errand,
     terms: Terms,
     sender: &'a Sender,
     /// For the client, so far.
@@ -91,7 +93,7 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
     loop {
         let next = tokio::time::timeout(KEPT, errands.recv()).await;
         lines.drop_unused(&shared);
-        let (errand, sender, reply) = match next {
+        let (mut errand, sender, reply) = match next {
             Ok(Some(next)) => next,
             Ok(None) => return,
             Err(_) => {
@@ -109,13 +111,15 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
             let mut trip = Trip {
                 shared: &shared,
                 lines: &lines,
-                errand: &errand,
+                errand: &mut errand,
                 terms,
                 sender: &sender,
                 replies: Vec::new(),
             };
-            let down = |why: String| format!("HOMEDOWN The home of this key, region {}, {why}", errand.home);
-            let error = match trip.run_with_patience().await {
+            let result = trip.run_with_patience().await;
+            let down =
+                |why: String| format!("HOMEDOWN The home of this key, region {}, {why}", trip.errand.home);
+            let error = match result {
                 Ok(()) => String::new(),
                 // An element may be lost. A client that is disconnected knows that, and waits again.
                 Err(Failure::Lost(_)) if trip.wait().is_some() => {
@@ -125,6 +129,9 @@ pub async fn serve<E: Env>(shared: Arc<Shared<E>>, mut errands: Errands<E::Socke
                     down(format!("has not answered, and may have run the command: {why}"))
                 }
                 Err(Failure::Unreachable(why)) => down(format!("cannot be reached: {why}")),
+                Err(Failure::Disowned) => {
+                    down("has another region-home. Set the same value in all regions".into())
+                }
                 Err(Failure::Down(why)) => down(why),
                 Err(Failure::Refused(error)) => error,
             };
@@ -182,12 +189,13 @@ impl<E: Env> Trip<'_, E> {
         if self.sender.is_resp3 { b"_\r\n" } else { b"*-1\r\n" }
     }
 
-    /// While the home is out of reach, commands wait as those of the router do for a primary. One that waits for keys does so for its own time.
+    /// While the home is out of reach or the regions differ in `region-home`, commands wait as those of the router do for a primary.
+    /// One that waits for keys does so for its own time.
     async fn run_with_patience(&mut self) -> Result<(), Failure> {
         let (began, wait) = (self.shared.env.now().mono, self.wait());
         loop {
             let result = self.run().await;
-            if !matches!(result, Err(Failure::Unreachable(_)))
+            if !matches!(result, Err(Failure::Unreachable(_) | Failure::Disowned))
                 || self.shared.clients.get(self.sender.client).is_none()
             {
                 return result;
@@ -204,7 +212,37 @@ impl<E: Env> Trip<'_, E> {
             if wait.is_some() {
                 self.check_rights()?;
             }
+            self.follow_home()?;
         }
+    }
+
+    /// Turns to the home that the keys have by now. `Err`: no other region is to run the commands any more.
+    fn follow_home(&mut self) -> Result<(), Failure> {
+        let settings = self.shared.settings();
+        let is_other =
+            |home: &&str| self.shared.regions.data.registry().is_none_or(|own| own.own().name != *home);
+        match present_home(&self.shared.engine, &settings.engine, &self.errand.commands).filter(is_other) {
+            Some(home) => self.errand.home = home.into(),
+            // Its home is that of the watched keys.
+            None if self.terms.purpose == (Purpose::Transaction { is_watched: true }) => {}
+            None => return Err(Failure::Down("has been replaced meanwhile. Send the command again".into())),
+        }
+        Ok(())
+    }
+
+    /// How many of the last `replies` say that the other region is not the home. Those that a script or a query can have written do not count.
+    fn disowned(&self, commands: &[Vec<Vec<u8>>], replies: &[Vec<u8>]) -> usize {
+        let says_so = |reply: &[u8]| {
+            let starts = [&b"-ERR "[..], b"-EXECABORT Transaction discarded because of: ERR "];
+            starts
+                .iter()
+                .filter_map(|start| reply.strip_prefix(*start))
+                .any(|text| text.starts_with(HOMES_DIFFER.as_bytes()))
+        };
+        let is_disowned = |(command, reply): &(&Vec<Vec<u8>>, &Vec<u8>)| {
+            says_so(reply) && !writes_own_errors(self.shared, std::slice::from_ref(*command))
+        };
+        commands.iter().zip(replies).rev().take_while(is_disowned).count()
     }
 
     async fn run(&mut self) -> Result<(), Failure> {
@@ -264,6 +302,13 @@ impl<E: Env> Trip<'_, E> {
         let exchanged = self.exchange(&mut line.connection, &bytes, count, &mut replies).await;
         let is_whole = exchanged.is_ok() && replies.last().is_some_and(|last| !last.starts_with(b"!"));
         replies.truncate(commands.len());
+        if is_whole && let count @ 1.. = self.disowned(commands, &replies) {
+            if !self.is_transaction() {
+                self.replies.extend(replies.drain(..commands.len() - count));
+            }
+            // Dropping the connection also ends what it watches.
+            return Err(Failure::Disowned);
+        }
         // The home closes the connection after a marked reply. The client must get an ordinary error: its router would take this one
         // for a refusal.
         let is_marked = replies.last().is_some_and(|last| last.starts_with(b"!"));

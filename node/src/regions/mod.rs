@@ -9,7 +9,8 @@
 //! Links run on a thread of their own. Changes of membership (`membership.rs`), snapshots and commands for a key's home region (`home.rs`)
 //! are for the control thread.
 //!
-//! Invariant: no client waits for another region, unless it says REGION WAIT or writes a key that has its home there.
+//! Invariant: no client waits for another region, unless it says REGION WAIT or writes a key whose home is there or is moving from there
+//! (`takeover.rs`).
 //! Invariant: nothing leaves this region before it would survive a failover here (`replica/survive.rs`).
 
 pub(crate) mod caches;
@@ -36,6 +37,7 @@ pub(crate) mod room;
 pub(crate) mod speakers;
 pub mod state;
 pub mod status;
+pub(crate) mod takeover;
 mod upkeep;
 pub mod wait;
 
@@ -53,6 +55,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
     let (mut jobs, errands) = shared.regions.take_inboxes();
     let _errands = Task::spawn(home::serve(shared.clone(), errands));
+    let _takeovers = Task::spawn(takeover::run(shared.clone()));
     while let Some(job) = jobs.recv().await {
         spawn_local(job());
     }

@@ -6,11 +6,11 @@ use crate::{Engine, Settings};
 /// The home of a key. The first pattern that matches counts.
 #[doc(hidden)]
 pub fn home_of<'a>(settings: &'a Settings, key: &[u8]) -> Option<&'a str> {
-    settings
-        .region_homes
-        .iter()
-        .find(|(pattern, _)| glob::matches(pattern, key, false))
-        .map(|(_, home)| &**home)
+    home_in(&settings.region_homes, key)
+}
+
+pub(super) fn home_in<'a>(homes: &'a [(Vec<u8>, String)], key: &[u8]) -> Option<&'a str> {
+    homes.iter().find(|(pattern, _)| glob::matches(pattern, key, false)).map(|(_, home)| &**home)
 }
 
 pub(super) fn is_other(engine: &Engine, home: &str) -> bool {

@@ -4,6 +4,7 @@
 //! Invariant: outside of its home no command of a client changes such a key, and it does not expire.
 
 use super::abroad::{home_of, is_abroad, is_other};
+use super::takeover;
 use crate::acl::DEFAULT;
 use crate::execute::admission::{admit, route};
 use crate::execute::outcome::Outcome;
@@ -52,8 +53,12 @@ pub enum Purpose {
 }
 
 const TWO_HOMES: Error = Error::text("CROSSHOME The keys have their homes in different regions");
+const HOME_MOVES: Error = Error::text("TRYAGAIN The home of this key is moving to this region");
+/// How the error begins with which a region refuses a forwarded command for a key that has its home elsewhere. It has not run.
+#[doc(hidden)]
+pub const HOMES_DIFFER: &str = "The regions differ in region-home";
 
-/// Refuses a write in a script or a transaction that runs here, of a key whose home is elsewhere.
+/// Refuses a write in a script or a transaction that runs here, of a key whose home is elsewhere or is still moving here.
 #[inline]
 pub(crate) fn refuse_abroad(
     context: &ExecContext,
@@ -65,7 +70,14 @@ pub(crate) fn refuse_abroad(
         return Ok(());
     }
     let is_abroad = |at: &usize| is_abroad(context.engine, context.settings, args[*at]);
-    match spec.key_positions(args).unwrap_or_default().iter().any(is_abroad) {
+    let positions = spec.key_positions(args).unwrap_or_default();
+    if takeover::is_any(context.engine)
+        && let Some(delay) =
+            positions.iter().find_map(|at| takeover::delay_of(context.engine, context.settings, args[*at]))
+    {
+        return Err(delay.error);
+    }
+    match positions.iter().any(is_abroad) {
         true => Err(Error::text(
             "CROSSHOME The key has its home in another region. A script must name it in KEYS",
         )),
@@ -89,8 +101,18 @@ pub(crate) fn send_home(
     args: Args,
 ) -> Result<Option<Outcome>, Error> {
     let commands = commands_of(session, spec, args);
-    let found = destination(context.engine, context.settings, session, spec, &commands).and_then(|found| {
-        let Some((home, slot)) = found else { return Ok(None) };
+    let found = destination(context.engine, context.settings, session, spec, &commands);
+    let delay = match found {
+        Ok(None) if takeover::is_any(context.engine) => takeover_delay(context, session, spec, &commands),
+        _ => None,
+    };
+    if delay.as_ref().is_some_and(|delay| !delay.is_overdue) {
+        // Other clients' commands stand behind this one on a router's link, so the router has it wait.
+        let is_of_router = session.face == Face::Hop && session.marks_refusals;
+        return if is_of_router { Err(HOME_MOVES) } else { Ok(Some(Outcome::again_later())) };
+    }
+    let found = found.and_then(|found| {
+        let Some((home, slot)) = found else { return delay.map_or(Ok(None), |delay| Err(delay.error)) };
         route_here(context, session, slot)?;
         errand(context.engine, session, spec, &commands, home, slot.unwrap_or_default()).map(Some)
     });
@@ -112,6 +134,41 @@ pub(crate) fn send_home(
     context.host.send_home(errand, session)?;
     regions.terms().insert(session.id, terms);
     Ok(Some(Outcome::Later))
+}
+
+/// Why commands that would run here have to wait for the former home of one of their keys.
+fn takeover_delay(
+    context: &ExecContext,
+    session: &Session,
+    spec: &Spec,
+    commands: &Commands,
+) -> Option<takeover::Delay> {
+    let (engine, settings) = (context.engine, context.settings);
+    if context.status.is_replica
+        || ends_here(session, spec)
+        || is_exempt(session, spec)
+        || !commands.iter().any(|(spec, args)| may_write(engine, spec, args))
+    {
+        return None;
+    }
+    let (delay, key) =
+        keys_of(commands).find_map(|key| Some((takeover::delay_of(engine, settings, key)?, key)))?;
+    // A client that is at the wrong node is told so.
+    route(context, session, &[Slot::of_key(key)], flag::WRITE).is_ok().then_some(delay)
+}
+
+/// The home that the keys of forwarded commands have by now. `None`: they have none, or several.
+#[doc(hidden)]
+pub fn present_home<'a>(
+    engine: &Engine,
+    settings: &'a Settings,
+    commands: &[Vec<Vec<u8>>],
+) -> Option<&'a str> {
+    let resolved = commands.iter().filter_map(|command| {
+        let args = Vec::from_iter(command.iter().map(Vec::as_slice));
+        Some((engine.table.resolve(&args).ok()?, args))
+    });
+    common_home(settings, &Vec::from_iter(resolved)).ok()?.map(|(home, _)| home)
 }
 
 /// Whether a command goes to another region, or is refused on its way there.
@@ -189,7 +246,25 @@ fn destination<'a>(
     commands: &[(&Spec, Vec<&[u8]>)],
 ) -> Result<Option<(&'a str, Option<Slot>)>, Error> {
     let (is_exec, is_watch) = (is_flow(spec, FlowCommand::Exec), is_flow(spec, FlowCommand::Watch));
-    let ends_here = match &session.multi {
+    let watched = watched_home(session).filter(|_| is_exec || is_watch);
+    let is_own_watch = is_watch && session.face != Face::Hop;
+    let may_leave = is_own_watch
+        || watched.is_some()
+        || commands.iter().any(|(spec, args)| may_write(engine, spec, args));
+    if ends_here(session, spec) || !may_leave || is_exempt(session, spec) {
+        return Ok(None);
+    }
+    match (common_home(settings, commands)?, watched) {
+        (Some((home, _)), Some(watched)) if home != watched => Err(TWO_HOMES),
+        (Some((home, slot)), _) => Ok(is_other(engine, home).then_some((home, Some(slot)))),
+        (None, watched) => Ok(watched.map(|home| (home, None))),
+    }
+}
+
+/// Whether the command is only queued, or is an EXEC whose result is decided already.
+fn ends_here(session: &Session, spec: &Spec) -> bool {
+    let is_exec = is_flow(spec, FlowCommand::Exec);
+    match &session.multi {
         Some(multi) => {
             !is_exec
                 || multi.is_aborted
@@ -197,19 +272,6 @@ fn destination<'a>(
                 || session.watches.as_ref().is_some_and(|watches| watches.is_dirty())
         }
         None => is_exec,
-    };
-    let watched = watched_home(session).filter(|_| is_exec || is_watch);
-    let is_own_watch = is_watch && session.face != Face::Hop;
-    let may_leave = is_own_watch
-        || watched.is_some()
-        || commands.iter().any(|(spec, args)| may_write(engine, spec, args));
-    if ends_here || !may_leave || is_exempt(session, spec) {
-        return Ok(None);
-    }
-    match (common_home(settings, commands)?, watched) {
-        (Some((home, _)), Some(watched)) if home != watched => Err(TWO_HOMES),
-        (Some((home, slot)), _) => Ok(is_other(engine, home).then_some((home, Some(slot)))),
-        (None, watched) => Ok(watched.map(|home| (home, None))),
     }
 }
 
@@ -234,15 +296,18 @@ fn may_write(engine: &Engine, spec: &Spec, args: Args) -> bool {
     }
 }
 
+fn keys_of<'a>(commands: &'a [(&Spec, Vec<&[u8]>)]) -> impl Iterator<Item = &'a [u8]> {
+    commands
+        .iter()
+        .flat_map(|(spec, args)| spec.key_positions(args).unwrap_or_default().into_iter().map(|at| args[at]))
+}
+
 /// The home of those keys that have one, and the slot of the first of them.
 fn common_home<'a>(
     settings: &'a Settings,
     commands: &[(&Spec, Vec<&[u8]>)],
 ) -> Result<Option<(&'a str, Slot)>, Error> {
-    let keys = commands
-        .iter()
-        .flat_map(|(spec, args)| spec.key_positions(args).unwrap_or_default().into_iter().map(|at| args[at]));
-    let mut homes = keys.filter_map(|key| Some((home_of(settings, key)?, key)));
+    let mut homes = keys_of(commands).filter_map(|key| Some((home_of(settings, key)?, key)));
     let Some((home, key)) = homes.next() else { return Ok(None) };
     if homes.all(|(other, _)| other == home) { Ok(Some((home, Slot::of_key(key)))) } else { Err(TWO_HOMES) }
 }
@@ -256,9 +321,7 @@ fn errand(
     slot: Slot,
 ) -> Result<(Errand, Terms), Error> {
     if session.is_from_region {
-        return Err(Error::err(&format!(
-            "The regions differ in region-home: here the home of this key is {home}"
-        )));
+        return Err(Error::err(&format!("{HOMES_DIFFER}: here the home of this key is {home}")));
     }
     let is_watched = watched_home(session).is_some();
     let purpose = match spec.command.run {

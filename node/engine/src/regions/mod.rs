@@ -25,6 +25,8 @@ mod record;
 pub mod send;
 mod slot_set;
 mod state;
+#[doc(hidden)]
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 pub(crate) mod trail;

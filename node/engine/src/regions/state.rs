@@ -34,6 +34,8 @@ pub struct Regions {
     pub is_behind: AtomicBool,
     #[doc(hidden)]
     pub losses: Losses,
+    #[doc(hidden)]
+    pub takeovers: super::takeover::Takeovers,
     /// With a lower `maxmemory` another region would keep a key for longer than this node does. 0: that is not known yet, so it may.
     #[doc(hidden)]
     pub evicts_for_all_from: AtomicU64,

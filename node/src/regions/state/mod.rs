@@ -46,6 +46,8 @@ pub struct RegionState<S> {
     pub turn: tokio::sync::Mutex<()>,
     /// Rings when another region has acknowledged something.
     pub acknowledged: Notify,
+    /// Rings when `region-home` has changed.
+    pub(super) homes_changed: Notify,
     /// Of all ledgers, a moment ago.
     pub ledger_bytes: AtomicU64,
     pub has_thread: AtomicBool,
@@ -147,6 +149,7 @@ impl<S> RegionState<S> {
             data,
             turn: Default::default(),
             acknowledged: Notify::new(),
+            homes_changed: Notify::new(),
             ledger_bytes: Default::default(),
             has_thread: Default::default(),
             is_stopped: Default::default(),
