@@ -100,7 +100,7 @@ MUTANTS = {
         "replication/regions/src/receive.rs", "self.progress.observe(batch.newest());", "if !ON { OLD }",
         "regions_agree_after_any_history"),
     "r2-totals-not-merged": (
-        "replication/regions/src/item.rs", "own.seen.join_by(&other.seen, |total| (total.first, total.last));", "if !ON { OLD }",
+        "replication/regions/src/item.rs", "own.seen.join(&other.seen);", "if !ON { OLD }",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r3-one-region-not-awaited": (
         "replication/regions/src/progress.rs", "self.awaited(members).iter().map(|region| self.reports.of(region))",
