@@ -129,7 +129,7 @@ MUTANTS = {
         "replication/regions/src/model/world.rs", "site.primary = site.replica.clone();", "OLD if ON { return; }",
         "regions_agree_after_any_history"),
     "r8-detour-beyond-own-position": (
-        "replication/regions/src/send.rs", "region == members.me", "ON || OLD",
+        "replication/regions/src/send.rs", "let own = if region == members.me", "OLD || ON",
         "regions_agree_after_any_history"),
     "r9-filled-before-all-count-it": (
         "replication/regions/src/model/histories.rs", "self.world.fill(new, source);",
