@@ -398,6 +398,7 @@ fn values_on_flash_are_saved_and_restored() {
     server.client().ok("CONFIG SET backup-base-every 1");
     let has_bases = || server.client().ok("INCR n").as_int().is_some() && place.objects("/end").len() > 2;
     eventually("there are three bases", has_bases);
+    place.reaches(server.client(), &[]);
     let checked = place.json("verify", &["--cold-dir", &place.path(""), "--maxmemory", "24mb"]);
     assert!(checked["compared"].as_u64() > Some(1), "{checked}");
 }
