@@ -60,8 +60,12 @@ async fn ask<E: Env>(
     }
 }
 
-/// A value of a map.
+/// A value of a map, which in RESP2 is a list of names and values.
 pub(crate) fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
-    let Value::Map(pairs) = map else { return None };
-    pairs.iter().find(|(own, _)| own.as_text() == Some(name)).map(|(_, value)| value)
+    let is_wanted = |own: &Value| own.as_text() == Some(name);
+    match map {
+        Value::Map(pairs) => pairs.iter().find(|(own, _)| is_wanted(own)).map(|(_, value)| value),
+        Value::Array(list) => list.chunks_exact(2).find(|pair| is_wanted(&pair[0])).map(|pair| &pair[1]),
+        _ => None,
+    }
 }

@@ -10,6 +10,7 @@ use super::{hello, wait};
 use crate::config::NodeSettings;
 use crate::env::Env;
 use crate::peer::Connection;
+use crate::peer::primaries::field;
 use crate::shared::Shared;
 use engine::regions::takeover::Change;
 use futures_util::future::join_all;
@@ -209,9 +210,6 @@ async fn has_delivered<E: Env>(connection: &mut Connection<E::Stream>, registry:
 
 /// By the other side's REGION STATUS, of its link to this region.
 async fn is_link_online<E: Env>(connection: &mut Connection<E::Stream>, registry: &Registry) -> Option<bool> {
-    fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
-        map.as_list()?.chunks_exact(2).find(|pair| pair[0].as_text() == Some(name)).map(|pair| &pair[1])
-    }
     let status = call(connection, &[b"REGION", b"STATUS"]).await.ok()?;
     let is_own = |link: &&Value| field(link, "name").and_then(Value::as_text) == Some(&registry.own().name);
     let link = field(&status, "regions")?.as_list()?.iter().find(is_own)?;
