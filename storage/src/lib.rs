@@ -10,6 +10,7 @@ pub mod disk;
 mod keyspace;
 #[doc(hidden)]
 pub mod meter;
+mod os;
 pub mod rdb;
 mod scale;
 pub mod slab;

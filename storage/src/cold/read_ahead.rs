@@ -2,8 +2,7 @@
 
 use super::{ColdStore, Place};
 use crate::disk::Extent;
-use rustix::fs::{Advice, fadvise};
-use std::num::NonZeroU64;
+use crate::os;
 use std::sync::Arc;
 
 /// Bytes between two records that are read with them. Choice: flash takes about as long for these as for one more request.
@@ -14,8 +13,9 @@ const PIECE_BYTES: u64 = 128 << 10;
 /// Has these records brought into the page cache. May wait for the disk to take the requests.
 pub fn read_ahead(store: &dyn ColdStore, places: impl Iterator<Item = Place>) {
     for Extent { file, offset, len } in pieces(store, places.collect()) {
-        // Without it the reads take longer, and find any error themselves.
-        _ = file.fd().map(|fd| fadvise(fd, offset, NonZeroU64::new(len as u64), Advice::WillNeed));
+        if let Some(fd) = file.fd() {
+            os::read_ahead(fd, offset, len as u64);
+        }
     }
 }
 

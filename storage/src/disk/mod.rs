@@ -70,7 +70,7 @@ pub trait Disk: Send + Sync + 'static {
 pub trait ReadAt: Send + Sync {
     /// Returns how many bytes there were, less than asked for at the end.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize>;
-    /// As [`ReadAt::read_at`], but from the disk, whatever the system still has in memory.
+    /// As [`ReadAt::read_at`], but from the disk, whatever the system still has in memory. Only Linux allows that.
     fn read_again(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.read_at(offset, into)
     }

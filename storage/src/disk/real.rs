@@ -1,11 +1,11 @@
 //! The file system.
 
 use super::{Disk, DiskFile, ReadAt, check_path, poisoned};
-use rustix::fs::{Advice, Mode, OFlags};
-use rustix::io::{ReadWriteFlags, preadv2};
+use crate::os;
+use rustix::fs::{Mode, OFlags};
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSliceMut, Read, Write};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -76,8 +76,8 @@ impl Disk for RealDisk {
     }
     fn open_at(&self, path: &str) -> io::Result<Box<dyn ReadAt>> {
         let file = File::open(self.path(path)?)?;
-        // Reading ahead would read many times what is wanted. Where it cannot be switched off, all works as well.
-        let _ = rustix::fs::fadvise(&file, 0, None, Advice::Random);
+        // Reading ahead would read many times what is wanted.
+        os::expect_random_reads(&file);
         Ok(Box::new(RealReader(file)))
     }
     fn space(&self) -> Option<(u64, u64)> {
@@ -161,15 +161,11 @@ impl ReadAt for RealReader {
         read_at(&self.0, offset, into)
     }
     fn read_again(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        /// The kernel drops only pages that lie in the range as a whole. This is the size of the largest.
-        const PAGE: u64 = 2 << 20;
-        let (from, to) = (offset / PAGE * PAGE, (offset + into.len() as u64).next_multiple_of(PAGE));
-        rustix::fs::fadvise(&self.0, from, std::num::NonZeroU64::new(to - from), Advice::DontNeed)?;
+        os::drop_cached(&self.0, offset, into.len() as u64)?;
         read_at(&self.0, offset, into)
     }
     fn read_cached(&self, offset: u64, into: &mut [u8]) -> bool {
-        let len = into.len();
-        preadv2(&self.0, &mut [IoSliceMut::new(into)], offset, ReadWriteFlags::NOWAIT) == Ok(len)
+        os::read_cached(&self.0, offset, into)
     }
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.0.as_fd())
@@ -217,8 +213,7 @@ impl DiskFile for RealFile {
         Ok(())
     }
     fn begin_writeback(&mut self) {
-        // SAFETY: no pointers, and the descriptor is open.
-        unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+        os::begin_writeback(&self.file);
     }
     fn another(&self) -> io::Result<Box<dyn DiskFile>> {
         let file = self.file.try_clone()?;
@@ -244,8 +239,9 @@ mod tests {
         for (name, target) in [("in", "part/own"), ("out", "../other"), ("up", "..")] {
             std::os::unix::fs::symlink(target, root.join(name)).unwrap();
         }
-        let (pipe, mode) = (rustix::fs::FileType::Fifo, Mode::RUSR | Mode::WUSR);
-        rustix::fs::mknodat(rustix::fs::CWD, root.join("pipe"), pipe, mode, 0).unwrap();
+        let pipe = std::ffi::CString::new(root.join("pipe").to_str().unwrap()).unwrap();
+        // SAFETY: the name ends with a zero.
+        assert_eq!(unsafe { libc::mkfifo(pipe.as_ptr(), 0o600) }, 0);
         let read = |path: &str| RealDisk::new(&root).open_within(path).and_then(io::read_to_string).ok();
         assert_eq!([read("part/own"), read("in")], [Some("own".into()), Some("own".into())]);
         for path in ["out", "up/other", "../other", outer.join("other").to_str().unwrap(), "pipe", "part", ""]

@@ -3,7 +3,7 @@
 //! Invariant: the buffer and the file of a read live until the kernel has reported its end.
 
 use super::Extent;
-use io_uring::{IoUring, opcode, types};
+use crate::os::ReadQueue;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
@@ -15,7 +15,7 @@ const WAITING_MAX: usize = 4096;
 
 /// Reads of one thread, each with a `T` that says what it is for. Its descriptor is readable when a read has ended.
 pub struct Ring<T> {
-    ring: IoUring,
+    ring: ReadQueue,
     /// By the number that the kernel gives back.
     reads: Vec<Option<Read<T>>>,
     free: Vec<usize>,
@@ -29,12 +29,10 @@ struct Read<T> {
 }
 
 impl<T> Ring<T> {
-    /// `Err`: the kernel is older than 5.19, or forbids io_uring.
+    /// `Err`: the kernel is not Linux 5.19 or later, or forbids io_uring.
     pub fn new() -> io::Result<Ring<T>> {
-        // A read that ends does not interrupt the thread, which makes system calls often enough.
-        let ring = IoUring::builder().setup_coop_taskrun().build(DEPTH)?;
         Ok(Ring {
-            ring,
+            ring: ReadQueue::new(DEPTH)?,
             reads: (0..DEPTH).map(|_| None).collect(),
             free: (0..DEPTH as usize).collect(),
             waiting: VecDeque::new(),
@@ -54,19 +52,16 @@ impl<T> Ring<T> {
     }
 
     fn prepare(&mut self, number: usize, extent: Extent, purpose: T) {
-        let (fd, len) =
-            (extent.file.fd().expect("push has looked"), u32::try_from(extent.len).unwrap_or(u32::MAX));
-        let mut buffer = vec![0; extent.len];
-        let read = opcode::Read::new(types::Fd(fd.as_raw_fd()), buffer.as_mut_ptr(), len);
-        let entry = read.offset(extent.offset).build().user_data(number as u64);
-        self.reads[number] = Some(Read { purpose, extent, buffer });
+        let (fd, offset) = (extent.file.fd().expect("push has looked").as_raw_fd(), extent.offset);
+        let buffer = vec![0; extent.len];
+        let read = self.reads[number].insert(Read { purpose, extent, buffer });
         // SAFETY: buffer and file stay in `reads`, untouched, until `pop` has seen the end of this read. `drop` leaks them.
-        unsafe { self.ring.submission().push(&entry) }.expect("there is an entry for each number");
+        unsafe { self.ring.push(number, fd, offset, &mut read.buffer) };
     }
 
     /// Whether there are reads for [`Ring::submit`].
     pub fn has_unsubmitted(&mut self) -> bool {
-        !self.ring.submission().is_empty()
+        self.ring.has_unsubmitted()
     }
     /// Begins the reads that were added, with one system call. Those that the kernel does not take now stay for the next call.
     pub fn submit(&mut self) {
@@ -96,14 +91,13 @@ impl<T> Ring<T> {
 
     /// A read that has ended, with its bytes unless it has failed or was short. One that has waited takes its place.
     pub fn pop(&mut self) -> Option<(T, Option<Vec<u8>>)> {
-        let ended = self.ring.completion().next()?;
-        let number = ended.user_data() as usize;
+        let (number, len) = self.ring.pop()?;
         let Read { purpose, extent, buffer } = self.reads[number].take().expect("a read ends once");
         match self.waiting.pop_front() {
             Some((extent, purpose)) => self.prepare(number, extent, purpose),
             None => self.free.push(number),
         }
-        Some((purpose, (usize::try_from(ended.result()) == Ok(extent.len)).then_some(buffer)))
+        Some((purpose, (len == Some(extent.len)).then_some(buffer)))
     }
 }
 

@@ -7,6 +7,7 @@
 //! is not large leaves of the last huge page goes back when it no longer grows.
 
 use super::span::SPAN_BYTES;
+use crate::os;
 use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::{self, NonNull};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -217,9 +218,8 @@ fn clear_huge_page() -> Option<NonNull<u8>> {
     const REGION: usize = HUGE_REGION_PAGES * HUGE_PAGE;
     if region.left == 0 {
         let memory = map(REGION, REGION);
-        // SAFETY: the region was just mapped.
-        if unsafe { libc::madvise(memory.as_ptr().cast(), REGION, libc::MADV_HUGEPAGE) } != 0 {
-            // SAFETY: as above; it is not known elsewhere.
+        if !os::allow_huge_pages(memory, REGION) {
+            // SAFETY: the region was just mapped, and is not known elsewhere.
             unsafe { libc::munmap(memory.as_ptr().cast(), REGION) };
             return None;
         }
@@ -229,17 +229,12 @@ fn clear_huge_page() -> Option<NonNull<u8>> {
     region.left -= 1;
     // SAFETY: inside the region, or at its end.
     region.next = Some(unsafe { page.add(HUGE_PAGE) });
-    let populate = || {
-        // SAFETY: mapped above, unused; a kernel that does not know how refuses.
-        unsafe { libc::madvise(page.as_ptr().cast(), HUGE_PAGE, libc::MADV_POPULATE_WRITE) == 0 }
-    };
-    let is_there = populate();
+    let is_there = os::populate(page, HUGE_PAGE);
     if region.left == 0 {
-        // SAFETY: the whole region. The kernel is not to make up huge pages of what is left when spans went back.
-        unsafe {
-            let start = page.sub((HUGE_REGION_PAGES - 1) * HUGE_PAGE);
-            libc::madvise(start.as_ptr().cast(), REGION, libc::MADV_NOHUGEPAGE);
-        }
+        // SAFETY: the start of the region.
+        let start = unsafe { page.sub((HUGE_REGION_PAGES - 1) * HUGE_PAGE) };
+        // The kernel is not to make up huge pages of what is left when spans went back.
+        os::forbid_huge_pages(start, REGION);
     }
     is_there.then_some(page)
 }
@@ -261,15 +256,9 @@ pub(super) unsafe fn give(memory: NonNull<u8>) {
 
 /// SAFETY: it came from [`take`], and nothing uses it.
 unsafe fn give_back(memory: NonNull<u8>) {
-    // SAFETY: by contract; the pages read as zeros when next touched. A kernel that refuses keeps them.
-    unsafe { advise(memory, libc::MADV_DONTNEED) };
+    // SAFETY: a span is whole pages, which are unused by contract.
+    unsafe { os::discard(memory, SPAN_BYTES) };
     pool().cold.push(Spare(memory));
-}
-
-/// SAFETY: it is a span's memory, which is unused.
-unsafe fn advise(memory: NonNull<u8>, advice: i32) {
-    // SAFETY: whole pages, which are unused by contract.
-    unsafe { libc::madvise(memory.as_ptr().cast(), SPAN_BYTES, advice) };
 }
 
 /// Spans whose memory is there and that are not needed.
@@ -297,12 +286,14 @@ impl IdleSpans {
                 self.ready -= 1;
                 let spare = pool().ready.pop();
                 // The kernel is not to make up the huge page again that it is a part of.
-                // SAFETY: the pool's spares are unused; so below.
-                spare.iter().for_each(|spare| unsafe { advise(spare.0, libc::MADV_NOHUGEPAGE) });
+                if let Some(spare) = &spare {
+                    os::forbid_huge_pages(spare.0, SPAN_BYTES);
+                }
                 spare
             } else {
                 return false;
             };
+            // SAFETY: the pool's spares are unused.
             spare.into_iter().for_each(|spare| unsafe { give_back(spare.0) });
         }
         self.warm + self.ready > 0
