@@ -24,6 +24,7 @@ pub mod node;
 pub mod notify;
 pub mod observe;
 mod old_names;
+mod os;
 pub mod peer;
 pub mod persist;
 pub mod regions;

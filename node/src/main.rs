@@ -125,7 +125,8 @@ fn serve(mut config: node::Config, program: String, title: Option<Place>) -> Exi
     let supervisor = std::env::var_os("NOTIFY_SOCKET").filter(|_| is_supervised);
     if config.get("daemonize") == "yes"
         && supervisor.is_none()
-        && let Err(error) = into_background()
+        // SAFETY: there is no other thread yet.
+        && let Err(error) = unsafe { node::env::into_background() }
     {
         eprintln!("Can't run in the background: {error}");
         return ExitCode::FAILURE;
@@ -193,15 +194,6 @@ fn fit_clients(config: &mut node::Config) -> std::io::Result<()> {
         config.set("maxclients", &[fit.to_string()], true).expect("less than what was taken");
     }
     Ok(())
-}
-
-/// Goes on in a process of its own, without a terminal; who started it gets the prompt back.
-fn into_background() -> std::io::Result<()> {
-    // SAFETY: there is no other thread yet. It stays in its folder, and its standard streams lead nowhere.
-    match unsafe { libc::daemon(1, 0) } {
-        0 => Ok(()),
-        _ => Err(std::io::Error::last_os_error()),
-    }
 }
 
 /// Says what starts, in the lines that supervisors and tests look for.

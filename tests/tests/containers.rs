@@ -35,6 +35,7 @@ fn start_limited(args: &[&str]) -> Option<(Server, Server)> {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn memory_and_workers_follow_the_limits_of_the_container() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "75%"]) else { return };
     let shown = ["memory_limit", "maxmemory", "workers"].map(|field| server.info(field));
@@ -52,6 +53,7 @@ fn memory_and_workers_follow_the_limits_of_the_container() {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn a_replica_that_hangs_is_dropped_before_the_container_is_full() {
     let args = ["--maxmemory", "25%", "--client-output-buffer-limit", "replica 0 0 0", "--save", ""];
     let Some((primary, _folder)) = &start_limited(&args) else { return };
@@ -71,6 +73,7 @@ fn a_replica_that_hangs_is_dropped_before_the_container_is_full() {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn a_request_or_a_reply_that_the_container_cannot_hold_ends_only_its_client() {
     let args = ["--maxmemory", "75%", "--maxmemory-policy", "allkeys-lru", "--save", ""];
     let Some((server, _folder)) = &start_limited(&args) else { return };
@@ -88,6 +91,7 @@ fn a_request_or_a_reply_that_the_container_cannot_hold_ends_only_its_client() {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn a_read_whose_reply_finds_no_memory_leaves_the_link_of_a_router_open() {
     let bus_port = free_port().to_string();
     let args = ["--cluster-enabled", "yes", "--cluster-port", &bus_port, "--save", ""];
@@ -106,6 +110,7 @@ fn a_read_whose_reply_finds_no_memory_leaves_the_link_of_a_router_open() {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn a_queued_transaction_evicts_no_key_and_ends_before_the_container_is_full() {
     let args = ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--save", ""];
     let Some((server, _folder)) = &start_limited(&args) else { return };
@@ -122,6 +127,7 @@ fn a_queued_transaction_evicts_no_key_and_ends_before_the_container_is_full() {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn a_script_cannot_publish_more_than_the_container_holds() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "75%"]) else { return };
     let script =
@@ -131,12 +137,14 @@ fn a_script_cannot_publish_more_than_the_container_holds() {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form reads no control groups")]
 fn maxmemory_above_the_limit_gets_a_warning() {
     let Some((server, _folder)) = &start_limited(&["--maxmemory", "1gb"]) else { return };
     assert!(server.log().contains("may use only 400000000"));
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form gives threads no priorities")]
 fn threads_keep_the_scheduling_that_the_process_was_given() {
     let (server, _folder) =
         &start_behind("exec chrt --batch 0 nice -n 7", &["--http-port", &free_port().to_string()]);

@@ -4,7 +4,7 @@ use crate::house::{root, shipped, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// From top to bottom, as in ARCHITECTURE.md. Folders of one row may use each other.
-const FOLDERS: [&str; 22] = [
+const FOLDERS: [&str; 23] = [
     "node restore apply_config load_config local_cluster old_names",
     "listen",
     "http",
@@ -27,6 +27,7 @@ const FOLDERS: [&str; 22] = [
     "peer",
     "shared writes",
     "client env tls config",
+    "os",
 ];
 
 /// Where a folder uses code above it. This list may only become shorter.

@@ -152,6 +152,7 @@ fn title(client: &mut Client) -> String {
 }
 
 #[test]
+#[cfg_attr(shoal_portable, ignore = "the portable form sets no title")]
 fn the_process_has_a_title() {
     let server = Server::start(&["--save", "", "--cluster-enabled", "yes", "--bind", "127.0.0.1"]);
     let mut client = server.client();

@@ -196,7 +196,7 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     i.line("os", std::env::consts::OS);
     i.line("arch_bits", usize::BITS);
     i.line("monotonic_clock", "CLOCK_BOOTTIME");
-    i.line("multiplexing_api", "epoll");
+    i.line("multiplexing_api", crate::os::MULTIPLEXING_API);
     i.line("atomicvar_api", "c11-builtin");
     i.line("gcc_version", "0.0.0");
     i.line("process_id", std::process::id());

@@ -13,16 +13,14 @@ use tikv_jemalloc_sys as je;
 /// To be registered as the global allocator by a binary.
 pub struct Jemalloc;
 
-/// Freed pages go back to the kernel after a second, by a thread of the allocator's own: resident memory follows what
-/// is in use, and no command pays for it. Few arenas: each keeps partly filled pages of its own.
+/// The settings of jemalloc. Freed pages go back to the kernel soon, so resident memory follows what is in use.
 #[repr(transparent)]
 pub struct Conf(*const c_char);
 // SAFETY: points to a constant.
 unsafe impl Sync for Conf {}
 // SAFETY: jemalloc reads a symbol of this name and type when it starts; nothing else defines it.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-pub static CONF: Conf =
-    Conf(c"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,narenas:4".as_ptr());
+pub static CONF: Conf = Conf(crate::os::JEMALLOC_CONF.as_ptr());
 
 /// The size and the flags that jemalloc is asked with. Without flags it is much faster, and Lua asks for everything at 16 bytes.
 #[inline]

@@ -6,7 +6,6 @@
 pub mod allocator;
 #[doc(hidden)]
 pub mod anchor;
-mod cgroup;
 mod job_places;
 pub(crate) mod job_threads;
 pub mod open_files;
@@ -24,6 +23,7 @@ pub(crate) mod task;
 pub mod threads;
 
 use crate::config::bytes::to_path;
+use crate::os;
 use crate::tls::{Acceptor, Connector, Stamp, Tls, TlsSettings};
 use bytes::BufMut;
 use proto::{Mono, Now, WallMs};
@@ -455,7 +455,7 @@ impl Env for Real {
     }
 
     fn is_cut(&self, stream: &Self::Stream, silence: Duration) -> bool {
-        stream.tcp().is_some_and(|socket| silence::is_cut(&socket, silence))
+        stream.tcp().is_some_and(|socket| os::is_cut(&socket, silence))
     }
 
     fn listen_unix(&self, path: &str, mode: u32) -> io::Result<Self::Listener> {
@@ -609,7 +609,7 @@ impl Env for Real {
     fn now(&self) -> Now {
         let clock = |id| {
             let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-            // SAFETY: the pointer is to a live timespec; both clocks exist on every Linux that we support.
+            // SAFETY: the pointer is to a live timespec; both clocks exist on every system that we support.
             let result = unsafe { libc::clock_gettime(id, &mut time) };
             assert_eq!(result, 0, "the clock cannot be read");
             // 32 bits wide on some machines.
@@ -618,8 +618,7 @@ impl Env for Real {
             pair
         };
         let micros = |(s, ns): (i64, i64)| s * 1_000_000 + ns / 1000;
-        // BOOTTIME goes on while the machine sleeps: a lease must not survive that.
-        let mono = micros(clock(libc::CLOCK_BOOTTIME));
+        let mono = micros(clock(os::LEASE_CLOCK));
         let ahead = self.wall.ahead_us(mono, || micros(clock(libc::CLOCK_REALTIME)));
         Now { mono: Mono(mono as u64), wall: WallMs((mono + ahead) / 1000) }
     }
@@ -634,9 +633,7 @@ impl Env for Real {
 
     fn rand(&self) -> u64 {
         let mut bytes = [0u8; 8];
-        // SAFETY: the buffer is eight bytes long, as said.
-        let got = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
-        assert_eq!(got, 8, "the kernel has no random numbers");
+        assert!(os::fill_random(&mut bytes), "the kernel has no random numbers");
         u64::from_ne_bytes(bytes)
     }
 
@@ -661,18 +658,11 @@ impl Env for Real {
     }
 
     fn step_forward(&self) {
-        // SAFETY: no pointers; 0 is the calling thread.
-        schedule(unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) });
-        const SLACK_NS: libc::c_ulong = 1; // else a rest takes 50 us more
-        // SAFETY: no pointers.
-        unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, SLACK_NS) };
+        os::step_forward();
     }
 
     fn step_back(&self) {
-        // A quarter of the core is left to this thread where the others want all of it: it may hold what they wait for.
-        const NICE: i32 = 5;
-        // SAFETY: no pointers. The first thread keeps the value that the process was given.
-        schedule(unsafe { libc::getpriority(libc::PRIO_PROCESS, std::process::id()) } + NICE);
+        os::step_back();
     }
 
     fn busy_us(&self) -> u64 {
@@ -680,18 +670,11 @@ impl Env for Real {
     }
 
     fn waited_us(&self) -> u64 {
-        // Time on a processor and in the queue for one, both in ns, and how often it had one.
-        let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-        let waited_ns = stat.split_whitespace().nth(1).and_then(|ns| ns.parse::<u64>().ok());
-        waited_ns.unwrap_or(0) / 1000
+        os::waited_us()
     }
 
     fn taken_us(&self) -> u64 {
-        // The first line sums all processors, in hundredths of a second: user nice system idle iowait irq softirq steal.
-        let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-        let steal = stat.lines().next().and_then(|line| line.split_whitespace().nth(8)?.parse::<u64>().ok());
-        let count = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count() as u64;
-        steal.unwrap_or(0) * 10_000 / count.max(1)
+        os::taken_us()
     }
 
     fn event_loop_counts(&self) -> (u64, u64) {
@@ -712,11 +695,7 @@ impl Env for Real {
     }
 
     fn has_io_uring(&self) -> bool {
-        static IS_THERE: OnceLock<bool> = OnceLock::new();
-        // SAFETY: the kernel refuses a ring without parameters.
-        let probe = || _ = unsafe { libc::syscall(libc::SYS_io_uring_setup, 0, 0usize) };
-        *IS_THERE
-            .get_or_init(|| (!is_filtered() || outlives(probe)) && storage::disk::Ring::<()>::new().is_ok())
+        os::has_io_uring()
     }
 
     fn open_store(&self, access: &store::Access) -> Result<store::Opened, String> {
@@ -740,11 +719,11 @@ impl Env for Real {
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        cgroup::memory_limit()
+        os::memory_limit()
     }
 
     fn boot_id(&self) -> Option<String> {
-        Some(std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().into())
+        os::boot_id()
     }
 
     fn allocator(&self) -> Option<(&'static str, allocator::Memory)> {
@@ -788,6 +767,16 @@ impl Env for Real {
     }
 }
 
+/// Goes on in a process of its own, in the same folder. It has no terminal, and its standard streams lead nowhere.
+///
+/// # Safety
+/// No other thread runs.
+#[doc(hidden)]
+pub unsafe fn into_background() -> io::Result<()> {
+    // SAFETY: by contract.
+    unsafe { os::into_background() }
+}
+
 /// Time until the clock shows a multiple of `period`: at least half a period. An idle node spends most of its time on waking up.
 fn until_multiple(now: Mono, period: Duration) -> Duration {
     let period_us = (period.as_micros() as u64).max(1);
@@ -805,74 +794,6 @@ fn processor_us(clock: libc::clockid_t) -> u64 {
     // SAFETY: the pointer is to a live timespec, and every thread and process has its clock.
     unsafe { libc::clock_gettime(clock, &mut time) };
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
-}
-
-/// Sets the priority of this thread and asks for slices of a tenth of a millisecond: Linux 6.12 and later let a thread
-/// with short slices run as soon as it wakes, where it would wait for the 3 ms that another was promised. Where the
-/// kernel refuses, the thread runs as the others do.
-fn schedule(nice: i32) {
-    static IS_ALLOWED: OnceLock<bool> = OnceLock::new();
-    if *IS_ALLOWED.get_or_init(|| !is_filtered() || outlives(|| ask_for_slices(0))) {
-        ask_for_slices(nice);
-    }
-}
-
-/// The service manager has a filter for system calls: it may end who makes one that it does not allow, as the units of Debian
-/// do with this one.
-fn is_filtered() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    status.lines().any(|line| line.strip_prefix("Seccomp:").is_some_and(|mode| mode.trim() == "2"))
-}
-
-/// Whether a process lives on after this system call: a child tries it.
-fn outlives(call: fn()) -> bool {
-    // SAFETY: the child makes system calls alone, which is allowed beside other threads. It leaves no core file.
-    unsafe {
-        match libc::fork() {
-            -1 => false,
-            0 => {
-                libc::prctl(libc::PR_SET_DUMPABLE, 0);
-                call();
-                libc::_exit(0)
-            }
-            child => {
-                let mut status = 0;
-                libc::waitpid(child, &raw mut status, 0) == child && libc::WIFEXITED(status)
-            }
-        }
-    }
-}
-
-fn ask_for_slices(nice: i32) {
-    const SLICE_NS: u64 = 100_000; // the shortest that the kernel takes
-    /// `struct sched_attr` of sched_setattr(2), in its first version.
-    #[repr(C)]
-    struct Attributes {
-        size: u32,
-        policy: u32,
-        flags: u64,
-        nice: i32,
-        priority: u32,
-        runtime: u64,
-        deadline: u64,
-        period: u64,
-    }
-    const { assert!(size_of::<Attributes>() == 48) };
-    // SAFETY: no pointers; 0 is the calling thread.
-    let policy = unsafe { libc::sched_getscheduler(0) };
-    // A real-time policy stays too: the kernel refuses it with priority 0.
-    let attributes = Attributes {
-        size: size_of::<Attributes>() as u32,
-        policy: policy as u32,
-        flags: 0,
-        nice,
-        priority: 0,
-        runtime: SLICE_NS,
-        deadline: 0,
-        period: 0,
-    };
-    // SAFETY: the structure has the size that it says, and lives through the call; 0 is the calling thread.
-    unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
 }
 
 /// The cycle counter: 9 ns a look against 20 for the clock.

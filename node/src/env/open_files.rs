@@ -48,9 +48,9 @@ pub fn make_room_beside(clients: u64, needs: Needs) -> io::Result<u64> {
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    let before = limit.rlim_cur;
-    let wanted = clients.saturating_mul(needs.of_client).saturating_add(needs.reserved(limit.rlim_max));
-    limit.rlim_cur = wanted.max(LIMIT_MAX).min(limit.rlim_max).max(before);
+    let (before, allowed) = (limit.rlim_cur, limit.rlim_max.min(crate::os::open_files_max()));
+    let wanted = clients.saturating_mul(needs.of_client).saturating_add(needs.reserved(allowed));
+    limit.rlim_cur = wanted.max(LIMIT_MAX).min(allowed).max(before);
     // SAFETY: as above. No more than what the process may have is asked for.
     if limit.rlim_cur > before && unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) } != 0 {
         tracing::warn!("The limit of open files stays at {before}: {}", io::Error::last_os_error());

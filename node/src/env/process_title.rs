@@ -19,8 +19,7 @@ impl Place {
     /// # Safety
     /// No other thread runs, and nothing uses the process's arguments in place afterwards.
     pub unsafe fn claim() -> Option<Place> {
-        let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-        let place = Place::parse(&stat)?;
+        let place = Place::of(crate::os::arguments_and_environment()?)?;
         // A name such as `=C:` cannot be set again. The server reads no such variable.
         for (name, value) in std::env::vars_os()
             .filter(|(name, _)| !name.is_empty() && !name.as_encoded_bytes().contains(&b'='))
@@ -31,13 +30,7 @@ impl Place {
         Some(place)
     }
 
-    /// Reads fields 48 to 51 of proc(5)'s `stat`: where arguments and environment begin and end.
-    fn parse(stat: &str) -> Option<Place> {
-        const ARG_START: usize = 48 - 3; // behind the name, which may hold spaces, field 3 comes
-        let behind_name = &stat[stat.rfind(')')? + 1..];
-        let fields: Vec<usize> =
-            behind_name.split_whitespace().skip(ARG_START).take(4).filter_map(|f| f.parse().ok()).collect();
-        let [arg_start, arg_end, env_start, env_end] = fields[..] else { return None };
+    fn of([arg_start, arg_end, env_start, env_end]: [usize; 4]) -> Option<Place> {
         let end = if env_start == arg_end { env_end.max(arg_end) } else { arg_end };
         (arg_start > 0 && arg_start < arg_end).then_some(Place { arguments: arg_start..arg_end, end })
     }
@@ -85,12 +78,10 @@ mod tests {
     }
 
     #[test]
-    fn the_place_is_in_proc() {
-        let stat = |tail: &str| format!("7 (a) b) S {}{tail} 0", "0 ".repeat(44));
-        let place = Place::parse(&stat("100 200 200 300")).unwrap();
+    fn the_place_includes_the_environment_if_that_follows_at_once() {
+        let place = Place::of([100, 200, 200, 300]).unwrap();
         assert_eq!((place.arguments, place.end), (100..200, 300));
-        assert_eq!(Place::parse(&stat("100 200 208 300")).unwrap().end, 200);
-        assert!(Place::parse(&stat("0 0 0 0")).is_none());
-        assert!(Place::parse(&std::fs::read_to_string("/proc/self/stat").unwrap()).is_some());
+        assert_eq!(Place::of([100, 200, 208, 300]).unwrap().end, 200);
+        assert!(Place::of([0; 4]).is_none());
     }
 }

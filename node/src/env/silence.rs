@@ -3,7 +3,6 @@
 //! `TCP_USER_TIMEOUT` would also end a connection whose peer does not read for that time, as during a long script.
 
 use socket2::{Socket, TcpKeepalive};
-use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 /// The most that Linux allows. The node gives a connection up, not the kernel.
@@ -18,29 +17,11 @@ pub(super) fn probe(socket: &Socket, silence: Duration) {
     }
 }
 
-/// See [`super::Env::is_cut`].
-pub(super) fn is_cut(socket: &Socket, silence: Duration) -> bool {
-    let mut len = size_of::<libc::tcp_info>() as libc::socklen_t;
-    // SAFETY: zero is a value of all its fields, and the kernel writes `len` bytes at most. After an error all stay zero.
-    let info = unsafe {
-        let mut info: libc::tcp_info = std::mem::zeroed();
-        libc::getsockopt(
-            socket.as_raw_fd(),
-            libc::IPPROTO_TCP,
-            libc::TCP_INFO,
-            (&raw mut info).cast(),
-            &mut len,
-        );
-        info
-    };
-    // The answer to the last one may be on its way.
-    let is_asked_again = info.tcpi_retransmits.max(info.tcpi_probes) >= 2;
-    is_asked_again && Duration::from_millis(info.tcpi_last_ack_recv.into()) >= silence
-}
-
-#[cfg(test)]
+// The portable form has no TCP_INFO, and never takes a connection for cut.
+#[cfg(all(test, target_os = "linux", not(shoal_portable)))]
 mod tests {
     use super::*;
+    use crate::os::is_cut;
     use socket2::{SockFilter, SockRef};
     use std::io::Write;
     use std::net::{TcpListener, TcpStream};

@@ -1,8 +1,9 @@
 //! The real node's connections: TCP, TCP under TLS, or a Unix socket of this machine.
 
+use crate::os;
 use crate::tls::{Acceptor, Connector, TlsStream};
 use bytes::BufMut;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, SocketFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -53,12 +54,12 @@ impl Listener {
                 Ok((Socket::Tcp(stream.into_std()?), peer, own))
             }
             Listener::BareTcp(listener) => {
-                let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-                let accept = |listener: &_| Ok(rustix::net::acceptfrom_with(listener, flags)?);
-                let (stream, peer) = listener.async_io(Interest::READABLE, accept).await?;
-                let stream = std::net::TcpStream::from(stream);
-                let (peer, own) =
-                    (peer.ok_or(io::ErrorKind::NotConnected)?.try_into()?, stream.local_addr()?);
+                let (stream, peer) = listener.async_io(Interest::READABLE, os::accept).await?;
+                let own = stream.local_addr()?;
+                if !os::INHERITS_SOCKET_OPTIONS {
+                    // That fails if the peer has gone already, which the first read shows.
+                    _ = set_inherited(&SockRef::from(&stream));
+                }
                 Ok((Socket::Tcp(stream), peer, own))
             }
             Listener::Unix(listener) => {
@@ -216,7 +217,7 @@ trait Plain: AsFd {
     fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
     /// Does `act` if the socket is ready for it. One that moved fewer bytes than `max`, but some, has shown that the socket is
-    /// ready no more, until epoll says so again: the next one is spared a system call that would fail. Where the peer has
+    /// ready no more, until epoll or kqueue says so again: the next one is spared a system call that would fail. Where the peer has
     /// sent its end this does not hold, and tokio keeps the readiness that says so.
     #[inline]
     fn attempt(
@@ -261,12 +262,12 @@ trait Plain: AsFd {
 
     #[inline]
     fn write_some(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.write_with(cx, bytes.len(), || rustix::net::send(self, bytes, SendFlags::NOSIGNAL))
+        self.write_with(cx, bytes.len(), || rustix::net::send(self, bytes, os::SEND_FLAGS))
     }
 
     fn write_pieces(&self, cx: &mut Context<'_>, pieces: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         self.write_with(cx, pieces.iter().map(|piece| piece.len()).sum(), || {
-            rustix::net::sendmsg(self, pieces, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)
+            rustix::net::sendmsg(self, pieces, &mut SendAncillaryBuffer::default(), os::SEND_FLAGS)
         })
     }
 

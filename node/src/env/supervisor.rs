@@ -2,7 +2,6 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
@@ -12,7 +11,7 @@ pub const STOPPING: &str = "STOPPING=1\n";
 /// Sends `state` to the service manager that listens at `path`; a name that begins with `@` is an abstract one.
 pub fn tell(path: &OsStr, state: &str) -> io::Result<()> {
     let address = match path.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => crate::os::abstract_address(name)?,
         _ => SocketAddr::from_pathname(path)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(|_| ())
@@ -29,13 +28,19 @@ mod tests {
     }
 
     #[test]
-    fn sockets_have_paths_or_abstract_names() {
+    fn sockets_have_paths() {
         let path = std::env::temp_dir().join(format!("shoal-notify-{}", std::process::id()));
         let socket = UnixDatagram::bind(&path).unwrap();
         tell(path.as_os_str(), READY).unwrap();
         std::fs::remove_file(&path).unwrap();
         assert!(heard(&socket).contains("\nREADY=1\n"));
+    }
 
+    /// The portable form has no abstract sockets.
+    #[cfg(all(target_os = "linux", not(shoal_portable)))]
+    #[test]
+    fn sockets_have_abstract_names() {
+        use std::os::linux::net::SocketAddrExt;
         let name = format!("shoal-notify-{}", std::process::id());
         let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
         tell(format!("@{name}").as_ref(), STOPPING).unwrap();

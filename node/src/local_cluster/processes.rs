@@ -1,9 +1,8 @@
 //! Starts and stops the processes of the nodes.
 
 use super::plan::{OTHER_PORTS, Plan};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 use std::time::{Duration, Instant};
 
 pub struct Node {
@@ -48,15 +47,15 @@ pub fn start_all(
 }
 
 fn start(
-    program: &PathBuf,
+    program: &Path,
     [port, http_port]: [u16; 2],
     options: &[String],
     dir: PathBuf,
 ) -> std::io::Result<Child> {
     std::fs::create_dir_all(&dir)?;
     let log = std::fs::File::create(dir.join("log"))?;
-    let parent = std::process::id();
-    let mut command = Command::new(program);
+    // A node ends with the launcher, however that ends; its own terminal signals come through the launcher.
+    let mut command = crate::os::dependent_command(program);
     command
         .args(["--port", &port.to_string(), "--http-port", &http_port.to_string()])
         .args(["--bind", "127.0.0.1", "--dir"])
@@ -71,21 +70,8 @@ fn start(
         ])
         .args(["--save", "", "--appendonly", "yes", "--workers", "1"])
         .args(options)
-        .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log);
-    // SAFETY: both calls are async-signal-safe, and nothing is allocated.
-    unsafe {
-        command.pre_exec(move || {
-            // A node ends with the launcher, however that ends; its own terminal signals come through the launcher.
-            libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM);
-            libc::setpgid(0, 0);
-            if libc::getppid() as u32 != parent {
-                libc::_exit(1);
-            }
-            Ok(())
-        });
-    }
     command.spawn()
 }
 

@@ -110,11 +110,7 @@ fn system_bytes() -> u64 {
 
 /// Bytes of the process that are in memory now.
 pub fn resident_bytes() -> Option<u64> {
-    // The kernel writes this file in a fraction of the time that `status` takes.
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    // SAFETY: sysconf takes any number and touches no memory of ours.
-    let page = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
-    Some(text.split(' ').nth(1)?.parse::<u64>().ok()? * page)
+    crate::os::resident_bytes()
 }
 
 #[cfg(test)]
