@@ -88,6 +88,22 @@ build_arm64() {
     done
 }
 
+# Checks the Rust code for macOS. Nothing is linked, so this needs no SDK of Apple: jemalloc and aws-lc get only the settings that their
+# build scripts would give, and the other C code is compiled for this machine.
+check_apple() {
+    local triple=aarch64-apple-darwin aws_lc
+    rustup target add $triple
+    # The name by which Cargo knows this library has its version.
+    aws_lc=aws_lc_$(cargo pkgid --locked aws-lc-sys | sed 's/.*@//; s/\./_/g')
+    cat > "$scratch/apple.toml" <<END
+[target.$triple]
+jemalloc = { rustc-cfg = ["prefixed"] }
+$aws_lc = { rustc-cfg = ["universal", "aws_lc_has_native_private_seed"], include = "" }
+END
+    CARGO_TARGET_DIR=$target/apple CARGO_INCREMENTAL=0 CRATE_CC_NO_DEFAULTS=1 CC_aarch64_apple_darwin=cc AR_aarch64_apple_darwin=ar \
+        cargo clippy --quiet --locked --target $triple --config "$scratch/apple.toml" -p node -p cli -p storage --lib --bins --tests -- -D warnings
+}
+
 # The release as `cargo install --git` makes it: from a copy without the settings of this folder's .cargo. The copy keeps its place and
 # the times of its files, so that Cargo compiles only what has changed.
 install_release() {

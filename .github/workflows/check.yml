@@ -35,3 +35,18 @@ jobs:
           name: logs
           path: target/ci
           retention-days: 14
+
+  # The scripts in .ci and the tests with real processes need Linux. When this job has passed, "untested" can leave the manual.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo build --locked
+      - run: cargo test --locked --no-fail-fast -p storage -p node -p cli
+      - name: A local cluster takes a write, and ends in order
+        timeout-minutes: 5
+        run: .ci/smoke target/debug
