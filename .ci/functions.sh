@@ -77,13 +77,11 @@ build_earlier() {
 
 # build_arm64 FOLDER: builds both programs for ARM64 without optimisation, and puts scripts there that start them under qemu-user.
 build_arm64() {
-    local triple=aarch64-unknown-linux-gnu name
-    rustup target add $triple
-    CARGO_TARGET_DIR=$target/arm64 CARGO_INCREMENTAL=0 CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
-        cargo build --quiet --locked --target $triple -p node -p cli --bins \
-        --config profile.dev.opt-level=0 --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false
+    local programs name
+    programs=$(CARGO_TARGET_DIR=$target packaging/arm64 --quiet \
+        --config profile.dev.opt-level=0 --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false)
     for name in shoal-server shoal-cli; do
-        printf '#!/bin/sh\nexec qemu-aarch64 -L /usr/aarch64-linux-gnu "%s" "$@"\n' "$target/arm64/$triple/debug/$name" > "$1/$name"
+        printf '#!/bin/sh\nexec qemu-aarch64 -L /usr/aarch64-linux-gnu "%s" "$@"\n' "$programs/$name" > "$1/$name"
         chmod +x "$1/$name"
     done
 }
