@@ -10,6 +10,12 @@ earlier_commits=(
 # Runs a command of the Python package, see tests/harness/__main__.py.
 harness() { (cd tests && python3 -m harness "$@"); }
 
+# Prints a folder that has Helm, and fails if that cannot be fetched.
+helm_folder() {
+    local helm
+    helm=$(SHOAL_REQUIRE_PEERS=1 harness conda kubernetes-helm=4.2 helm) && dirname "$helm"
+}
+
 # pip_install VENV ARGUMENT...: makes the virtual environment if it is missing. pip fetches only what that lacks.
 pip_install() {
     [ -x "$1/bin/python" ] || python3 -m venv "$1"

@@ -1,7 +1,8 @@
 """The package for shell scripts. Run it in the folder `tests`.
 
 usage: python3 -m harness skip THING WHY     reports a skipped check, and fails if THING is required
-       python3 -m harness conda PACKAGE      prints the path of a server from conda-forge, or nothing if it is skipped
+       python3 -m harness conda PACKAGE      prints the path of a server from conda-forge, or nothing if it is skipped.
+                                             A second argument names the program, if the package has another name
        python3 -m harness peers              fetches the servers that Shoal is compared with
 """
 
@@ -16,6 +17,8 @@ match sys.argv[1:]:
         skip(thing, why)
     case ["conda", package]:
         print(conda_server(package) or "")
+    case ["conda", package, program]:
+        print(conda_server(package, program) or "")
     case ["peers"]:
         for package in ("redis-server=7.4", "redis-server=8.8", "valkey-server=9.1"):
             conda_server(package)
