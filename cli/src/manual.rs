@@ -64,7 +64,7 @@ fn reference() -> String {
     let mut page = String::from(
         "# shoal-cli reference\n\n\
          All commands and options. [shoal-cli](cli.md) explains the client, and other pages the tools for [clusters](cluster.md#the-tool),\n\
-         [regions](regions.md#the-tool), [graphs](graphs.md) and [backups](continuous-backup.md). `shoal-cli --print reference` prints this page.\n",
+         [regions](cli.md#regions), [graphs](graphs.md) and [backups](continuous-backup.md). `shoal-cli --print reference` prints this page.\n",
     );
     let client = CommandLine::declaration();
     add_table("## shoal-cli", &client, &[], &mut page);

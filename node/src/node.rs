@@ -226,7 +226,7 @@ async fn serve<E: Env>(
     crate::replica::start(shared);
     spawn_local(crate::replica::run(shared.clone()));
     spawn_local(crate::sentinel::follow::run(shared.clone()));
-    shared.regions.is_starting.store(true, Ordering::Release);
+    crate::regions::start::hold_writes(shared);
     if shared.settings().is_cluster {
         loaded.send_replace(true);
         while shared.view.load().is_none() {

@@ -385,8 +385,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.shoal_cluster }} has lost data, and no other region has filled its slots again yet"
-          description: "Commands on these slots get TRYAGAIN. Check with shoal-cli region status that a link to another region is up."
+          summary: "{{ $labels.instance }} of {{ $labels.shoal_cluster }} has lost data, and other regions have not brought all of it back yet"
+          description: "Clients may read old values meanwhile. Check with shoal-cli region status that a link to another region is up."
 
       - alert: ShoalRegionClockWrong
         expr: shoal_region_clock_error_ms{job="shoal"} != 0

@@ -11,7 +11,7 @@ pub struct FeatureLevel(NonZeroU16);
 
 impl FeatureLevel {
     /// The level of this release. `docs/upgrades.md` lists what each level can do.
-    pub const CURRENT: FeatureLevel = FeatureLevel::ONE_SERVER;
+    pub const CURRENT: FeatureLevel = FeatureLevel::REGION_WRITERS;
     /// Users may have the rules `db=` and `resetdbs`.
     pub const DATABASE_RULES: FeatureLevel = FeatureLevel(NonZeroU16::new(2).unwrap());
     /// Published messages come in numbered pieces, and a router may read keys under a hold.
@@ -38,6 +38,9 @@ impl FeatureLevel {
     /// A router reads and writes several shards atomically, its blocked clients share a link, and it hears only of keys that it has read.
     #[doc(hidden)]
     pub const ONE_SERVER: FeatureLevel = FeatureLevel(NonZeroU16::new(9).unwrap());
+    /// Each start of a primary is a new writer for its region, and regions merge what one of them has lost.
+    #[doc(hidden)]
+    pub const REGION_WRITERS: FeatureLevel = FeatureLevel(NonZeroU16::new(10).unwrap());
 
     /// Reads a decimal number from 1 on.
     pub fn parse(text: &str) -> Option<FeatureLevel> {

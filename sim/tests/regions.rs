@@ -99,3 +99,24 @@ fn a_region_that_is_full_or_away_for_long_loses_no_addition() {
     let faults = vec![(1000, Fault::Away(1)), (5000, Fault::Full { region: 0, evicts: true })];
     assert_eq!(run(&two_servers(faults)).failures, [""; 0]);
 }
+
+/// A set expires in a region that is down, and is prolonged in the other.
+fn prolonged_while_down() -> Plan {
+    let cut = Fault::Cut { from: 0, to: 1, is_one_way: false };
+    let crash = Fault::Crash { region: 1, node: 0, down_ms: 11_000 };
+    let faults =
+        [Fault::Backup(1), Fault::Expire(0), Fault::Confirm, Fault::Save(1), cut, Fault::Persist(0), crash];
+    let ending = [(1000, Fault::Repair), (0, Fault::Confirm), (10_000, Fault::Confirm)];
+    // With this seed the second region has snapshots only.
+    Plan { seed: 3, ..two_servers(faults.map(|fault| (0, fault)).into_iter().chain(ending).collect()) }
+}
+
+/// R37: no value changes without a record.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn a_key_that_is_dropped_at_loading_without_a_record_is_noticed() {
+    let failures = run(&Plan { mutation: Some("R37"), ..prolonged_while_down() }).failures;
+    assert!(failures.iter().any(|text| text.ends_with("in a key without a record")), "{failures:?}");
+    let report = run(&prolonged_while_down());
+    assert!(report.failures.is_empty() && report.compared > 20, "{report:?}");
+}

@@ -174,7 +174,7 @@ MUTANTS = {
         "replication/regions/src/tenure.rs", "progress.is_given_up(batch.from)", "!ON && OLD",
         "a_region_that_gets_the_number_of_one_that_has_left_raises_no_alarm"),
     "r28-inherited-total-added-again": (
-        "replication/regions/src/hand_in.rs", "self.keep_only_new_increments(address, &mut item, me);", "if !ON { OLD }",
+        "replication/regions/src/older/hand_in.rs", "self.keep_only_new_increments(address, &mut item, me);", "if !ON { OLD }",
         "a_region_that_has_lost_data_keeps_what_it_has_added_since"),
     "r7-merged-record-sent-again": (
         "replication/regions/src/receive.rs", "!is_of_sender_alone &&", "!ON && OLD",
@@ -192,7 +192,7 @@ MUTANTS = {
         "replication/regions/src/revival.rs", "&& is_first", "OLD && !ON",
         "a_recall_keeps_a_string_that_ranges_have_made_anew"),
     "r28-ranges-adopted-below-their-removal": (
-        "replication/regions/src/hand_in.rs", "whole.is_in_keyspace() && newest", "!ON && OLD",
+        "replication/regions/src/older/hand_in.rs", "whole.is_in_keyspace() && newest", "!ON && OLD",
         "what_one_region_writes_alone_is_kept_when_it_is_filled_again"),
     "r30-cut-before-all-is-passed-on": (
         "replication/regions/src/progress.rs", "self.have_passed_on(members.others.without_all(lapsed), lapsed)", "(ON || OLD)",

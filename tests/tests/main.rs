@@ -77,6 +77,7 @@ mod regions_memory;
 mod regions_mending;
 mod regions_merging;
 mod regions_repair;
+mod regions_resyncs;
 mod regions_shards;
 mod regions_under_load;
 mod replicas_first;

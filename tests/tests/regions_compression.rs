@@ -13,6 +13,8 @@ fn sent_bytes(eu: &Server) -> usize {
 
 /// The bytes that leave for a large value.
 fn send_large(eu: &Server, us: &Server, key: &str) -> usize {
+    // The resyncs after a start have left by then.
+    settle(&[eu, us], 1);
     let before = sent_bytes(eu);
     eu.client().ok(&format!("SET {key} {}", "0".repeat(BYTES)));
     settle(&[eu], 1);

@@ -4,10 +4,10 @@ use std::process::Command;
 use tests::regions::{self, link, settle, status, tool, wait_for_link};
 use tests::{Cluster, Server, eventually};
 
-const LOGGED: &[&str] =
+pub const LOGGED: &[&str] =
     &["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"];
 
-fn copy_of(server: &Server, args: &[&str]) -> Server {
+pub fn copy_of(server: &Server, args: &[&str]) -> Server {
     let mut copy = Server::stopped();
     assert!(
         Command::new("cp").arg("-r").arg(server.dir.join(".")).arg(&copy.dir).status().unwrap().success()

@@ -9,7 +9,7 @@ use tests::{Client, Cluster, Server, cli, eventually};
 const ARGS: &[&str] = &["--repl-diskless-sync-delay", "0", "--cluster-node-timeout", "15000"];
 
 /// Of two shards the first has the key `b`, and the second `a`.
-fn move_slot(key: &str, from: &ClusterNode, to: &ClusterNode) {
+pub fn move_slot(key: &str, from: &ClusterNode, to: &ClusterNode) {
     let slot = Slot::of_key(key.as_bytes());
     from.insist(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", to.id));
     eventually("the slot has moved", || to.owns(slot) && !from.owns(slot));

@@ -78,7 +78,7 @@ fn the_nodes_of_a_cluster_know_what_each_runs() {
     assert_eq!(seen, [&*version, &*commit]);
     let said = cli::succeeds(cli::cluster(&[], &["check", &nodes[0].address()]));
     assert_eq!(
-        said.matches(&format!("Shoal {version} (commit {commit}, feature level 9)")).count(),
+        said.matches(&format!("Shoal {version} (commit {commit}, feature level 10)")).count(),
         3,
         "{said}"
     );
@@ -150,8 +150,8 @@ fn redis_has_no_level_and_replicates_both_ways() {
 #[test]
 fn regions_know_each_others_level() {
     let [eu, us] = regions::start(&[]);
-    eventually("eu knows it", || regions::link(&eu, "us", "feature_level") == "9");
-    eventually("us knows it", || us.info("region0").ends_with(",feature_level=9"));
+    eventually("eu knows it", || regions::link(&eu, "us", "feature_level") == "10");
+    eventually("us knows it", || us.info("region0").ends_with(",feature_level=10"));
 }
 
 #[test]

@@ -1,4 +1,5 @@
 //! `region create`, `join`, `leave`, `detach`, `forget`, `pause` and `resume`. One primary gets the command, and its cluster decides it for all.
+//! Each primary gets `yield`.
 
 use super::primaries::Primaries;
 use super::status::Status;
@@ -110,6 +111,20 @@ pub fn pause(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
 pub fn resume(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
     change(primaries, &["REGION", "RESUME", name])?;
     done(name, format!("This region sends to {name} again."), out)
+}
+
+pub fn yield_to(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
+    let mut slots = 0;
+    for reply in primaries.ask_each(&["REGION", "YIELD", name]) {
+        slots += reply?.as_int().unwrap_or(0);
+    }
+    if slots == 0 {
+        return Err(AdminError::Refused(format!(
+            "No slot of this region waits for a choice between it and {name}"
+        )));
+    }
+    out.set("slots", slots);
+    done(name, format!("{slots} slots take the data of {name} where they cannot be merged."), out)
 }
 
 fn change(primaries: &Primaries, command: &[&str]) -> Result<()> {

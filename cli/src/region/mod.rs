@@ -119,6 +119,15 @@ enum Sub {
         #[command(flatten)]
         at: At,
     },
+    /// Ends a stop of the link to another region: this region takes that one's data in the slots that cannot be merged.
+    ///
+    /// What only this region has in these slots can be lost, so take a backup first. Other slots do not change.
+    Yield {
+        /// The name of the region whose data stay.
+        name: String,
+        #[command(flatten)]
+        at: At,
+    },
 }
 
 #[derive(clap::Args)]
@@ -169,6 +178,7 @@ impl Sub {
             Sub::Forget { name, at } => membership::forget(&load(at)?, &name, out),
             Sub::Pause { name, at } => membership::pause(&load(at)?, &name, out),
             Sub::Resume { name, at } => membership::resume(&load(at)?, &name, out),
+            Sub::Yield { name, at } => membership::yield_to(&load(at)?, &name, out),
         }
     }
 }

@@ -8,8 +8,8 @@ use proto::resp::Value;
 use serde_json::Value as Json;
 
 /// States of a region and of a link, from good to bad. One that is not listed is the worst.
-const STATES: [&str; 8] =
-    ["online", "leaving", "filling", "mending", "paused", "clock", "unreachable", "behind"];
+const STATES: [&str; 9] =
+    ["online", "leaving", "filling", "mending", "paused", "clock", "unreachable", "stopped", "behind"];
 /// In the place of a time: never.
 const NEVER: i64 = -1;
 

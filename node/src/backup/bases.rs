@@ -60,6 +60,7 @@ fn may_lack_keys<E: Env>(shared: &Shared<E>) -> bool {
     let regions = &shared.regions.data;
     shared.regions.is_starting.load(Ordering::Acquire)
         || !regions.losses.is_empty()
+        || regions.is_mending(&engine::regions::SlotSet::all())
         || Slot::all().any(|slot| regions.is_unfilled(slot))
 }
 

@@ -7,6 +7,7 @@ use crate::peer::compression::Decompressor;
 use crate::regions::digests::{Skipped, SlotDigests};
 use crate::regions::directory::{self, is_serving};
 use crate::regions::membership::{self, Holdings};
+use crate::regions::older::upgrade;
 use crate::regions::speakers;
 use crate::regions::state::speakers::{Beat, Process};
 use crate::regions::wait::Wait;
@@ -44,8 +45,16 @@ const OF_LINK: Command = Command {
     args: &[
         Arg::string("region-id"),
         Arg::integer("sender"),
-        Arg::block("link", &[Arg::integer("slots"), Arg::integer("lag"), Arg::integer("level").optional()])
-            .optional(),
+        Arg::block(
+            "link",
+            &[
+                Arg::integer("slots"),
+                Arg::integer("lag"),
+                Arg::integer("level").optional(),
+                Arg::string("ranges").optional(),
+            ],
+        )
+        .optional(),
     ],
     ..ADMIN
 };
@@ -91,6 +100,11 @@ pub static COMMANDS: &[Command] = &[Command {
         Command {
             name: "resume",
             summary: "Sends to another region again. With its own name, a copy asks to speak for its region.",
+            ..OF_REGION
+        },
+        Command {
+            name: "yield",
+            summary: "Takes another region's data in the slots of this node that cannot be merged with it, and returns their number.",
             ..OF_REGION
         },
         Command { name: "list", summary: "Returns the regions, also those that are forgotten.", ..SHOW },
@@ -215,6 +229,12 @@ pub fn functions<E: Env>() -> Functions<E> {
             let name = name(cx)?;
             later(cx, |shared| membership::resume(shared, name))
         }),
+        ("region|yield", |cx| {
+            let count =
+                membership::yield_to(cx.shared(), &name(cx)?).map_err(|why| Error::Text(why.into()))?;
+            cx.out.int(count as i64);
+            Ok(HostOutcome::Done)
+        }),
         ("region|list", list::<E>),
         ("region|status", show_status::<E>),
         ("region|wait", wait::<E>),
@@ -233,14 +253,28 @@ pub fn functions<E: Env>() -> Functions<E> {
             let (registry, sender) = link_of(cx)?;
             // It is not to lapse behind this answer.
             status::note_call(cx.host.shared, sender);
-            let write = if cx.args.len() > 4 { positions::write_with_losses } else { positions::write };
-            write(cx.host.shared, &registry, sender, cx.out);
+            let asked =
+                cx.args.get(7).map(|ranges| positions::unpack(ranges).ok_or(Error::Syntax)).transpose()?;
+            match cx.args.len() > 4 {
+                true => {
+                    positions::write_with_losses(cx.host.shared, &registry, (sender, asked.as_ref()), cx.out)
+                }
+                false => positions::write(cx.host.shared, &registry, sender, cx.out),
+            }
             Ok(HostOutcome::Done)
         }),
         ("region|beat", |cx| {
             let ((registry, sender), wants_time, wants_room) =
                 (link_of(cx)?, cx.args.len() > 4, cx.args.len() > 6);
-            cx.out.array(2 + 3 * usize::from(wants_time) + 3 * usize::from(wants_room));
+            let slots =
+                cx.args.get(7).map(|ranges| positions::unpack(ranges).ok_or(Error::Syntax)).transpose()?;
+            // A link with nothing to send would not notice, and the slot's new primary waits for its resync.
+            if slots.as_ref().is_some_and(|slots| !directory::serves_all(cx.shared(), slots)) {
+                return Err(Error::text("TRYAGAIN The slots of this node have changed"));
+            }
+            cx.out.array(
+                2 + 3 * usize::from(wants_time) + 3 * usize::from(wants_room) + usize::from(slots.is_some()),
+            );
             cx.out.int(status::beat(cx.host.shared, &registry, sender).to_bits().into());
             cx.out.bulk(cx.host.batch_state.settings.regions.homes.as_bytes());
             if wants_time {
@@ -248,6 +282,11 @@ pub fn functions<E: Env>() -> Functions<E> {
             }
             if wants_room {
                 caches::write(cx.host.shared, cx.out);
+            }
+            if let Some(slots) = slots {
+                cx.out.bulk(&positions::pack(
+                    cx.host.shared.regions.data.awaiting_resync(sender, &slots).iter(),
+                ));
             }
             Ok(HostOutcome::Done)
         }),
@@ -486,10 +525,15 @@ fn answer_hello<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     let other = hello::heard(cx.args[3], &peer_host(cx)).ok_or(Error::Syntax)?;
     let mut wiser = Registry::clone(&known);
     hello::learn(&mut wiser, &other).map_err(|why| Error::Text(why.into()))?;
+    let told = cx.text(3);
+    if hello::is_too_old(&known, &told) {
+        return Err(Error::err(upgrade::TOO_OLD));
+    }
     cx.session.is_region_link = true;
-    let (client, region, process) = (cx.session.id, other.me, Process::of(&cx.text(3)));
+    let (client, region, process) = (cx.session.id, other.me, Process::of(&told));
     let is_checked = speakers::enter(cx.shared(), client, region, process);
     if is_checked && wiser == *known {
+        upgrade::note(cx.shared(), region, &told);
         hello::greet(cx.host.shared, cx.out);
         return Ok(HostOutcome::Done);
     }
@@ -497,6 +541,7 @@ fn answer_hello<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         if !is_checked {
             speakers::check(&shared, client, region, process).await?;
         }
+        upgrade::note(&shared, region, &told);
         registry::change(&shared, |own| hello::learn(own, &other)).await
     };
     later_with(cx, learn, hello::greet)

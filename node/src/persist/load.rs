@@ -573,7 +573,8 @@ pub fn load<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Found>, String> {
 fn load_rdb_at_start<E: Env>(shared: &Arc<Shared<E>>) -> Result<Option<Loaded>, LoadError> {
     let rule = LoadRule { skips_expired: true, may_replace: false, is_exclusive: false };
     let loaded = load_rdb(shared, rule)?;
-    if !shared.regions.data.has_ledgers() || loaded.as_ref().is_none_or(|loaded| loaded.expired == 0) {
+    let is_region = shared.regions.data.has_ledgers() && !shared.env.lacks_rule("R37");
+    if !is_region || loaded.as_ref().is_none_or(|loaded| loaded.expired == 0) {
         return Ok(loaded);
     }
     tracing::info!("The RDB file belongs to a region, so it is loaded again with its expired keys");

@@ -7,6 +7,7 @@ use crate::config::host::host_and_port;
 use crate::env::Env;
 use crate::peer::{self, Connection, Target};
 use crate::shared::Shared;
+use engine::regions::SlotSet;
 use proto::resp::Value;
 use proto::view::{NodeView, Role};
 use proto::{Slot, SlotRange};
@@ -120,4 +121,9 @@ pub async fn open_own<E: Env>(
         all.push((name, connection));
     }
     Ok(all)
+}
+
+/// Whether this node has all of these slots.
+pub(crate) fn serves_all<E: Env>(shared: &Shared<E>, slots: &SlotSet) -> bool {
+    each_slot(&own_slots(shared)).filter(|slot| slots.contains(*slot)).count() == slots.len()
 }

@@ -87,6 +87,9 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
         }
         // A replica writes no file, so the data may know more.
         kept.learn(&loaded);
+        if loaded.has_writers() {
+            kept.set_writers();
+        }
         if !kept.is_copy() {
             kept.paused = loaded.paused;
         }

@@ -1,4 +1,4 @@
-//! Fills slots of a region that has joined or has lost them: a snapshot of their keys, and then their ledgers of the same instant.
+//! Fills slots of a region that has joined, or that has lost them before it had writers: a snapshot of their keys, and then their ledgers of the same instant.
 //!
 //! Invariant: the snapshot begins only when every primary of the other regions counts the new one (R9 of the crate `regions`).
 
@@ -10,19 +10,23 @@ use crate::persist::slot_copy::{Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
 use crate::replica::survive::{Copies, Instant, survive};
 use crate::shared::Shared;
-use engine::regions::{Ledgers, NO_REGION, piece};
+use engine::regions::{Ledgers, NO_REGION, piece, resync};
 use proto::resp::encode_command;
 use proto::{FeatureLevel, Slot, SlotRange};
 use regions::SlotLedger;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::rdb::Format;
 use tokio::sync::oneshot;
 
 /// Bytes that are sent at a time, about, and the commands that may lack their reply.
 const CHUNK_BYTES: usize = 64 * 1024;
 const UNANSWERED_MAX: usize = 64 * 1024;
+/// Slots that are prepared before the control thread's other tasks have their turn, and the pause if none can be.
+const SLOTS_PER_TURN: usize = 256;
+const RETRY: Duration = Duration::from_millis(10);
 /// The newest version leaves nothing of a value out.
 const VERSION: u16 = 12;
 
@@ -59,6 +63,9 @@ async fn fill<E: Env>(
             hello::open(shared, other, &address).await.map_err(unaware)?;
         }
     }
+    if registry.has_writers() {
+        settle_older_keys(shared, route).await?;
+    }
     let wants_compression = shared.settings().regions.is_compressed;
     let (connection, level) =
         hello::open_for_data(shared, route.to, &route.address, wants_compression).await?;
@@ -88,6 +95,27 @@ async fn fill<E: Env>(
     }
     out.flush(0, 0).await?;
     tracing::info!("Region {} has got {keys} keys in {} slots", registry.name(route.to), route.slots.len());
+    Ok(())
+}
+
+async fn settle_older_keys<E: Env>(shared: &Shared<E>, route: &Route) -> Result<(), String> {
+    let (engine, mut slots) = (&shared.engine, Vec::from_iter(route.slots.iter()));
+    let mut gate = engine.keyspace.gate().register();
+    while !slots.is_empty() {
+        let (left, inside) = (slots.len(), gate.enter_soon());
+        check_slots(shared, route)?;
+        if inside.is_some() && !shared.state.holds_writes() {
+            let is_settled = |guard| resync::settle_older_keys(engine, &shared.regions.data, &guard);
+            let mut turn = slots.split_off(left.saturating_sub(SLOTS_PER_TURN));
+            turn.retain(|slot| !engine.keyspace.lock(*slot).is_some_and(is_settled));
+            slots.extend(turn);
+        }
+        drop(inside);
+        match slots.len() < left {
+            true => tokio::task::yield_now().await,
+            false => tokio::time::sleep(RETRY).await,
+        }
+    }
     Ok(())
 }
 

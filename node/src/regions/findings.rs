@@ -38,7 +38,7 @@ pub fn findings<E: Env>(shared: &Shared<E>) -> Vec<Finding> {
             "REGION DETACH",
         )),
         "mending" => {
-            Some((Severity::Warning, "has lost data in some slots, which another region fills again", ""))
+            Some((Severity::Warning, "has lost data in some slots, which another region brings back", ""))
         }
         "joining" | "leaving" => {
             Some((Severity::Error, "takes no writes until it has joined or left", "REGION LEAVE"))
@@ -149,6 +149,10 @@ impl Link<'_> {
 
     fn lag_finding(&self, node: &str, from: &str) -> Option<Finding> {
         let Link { to, state, lag_ms, last_error, .. } = *self;
+        if state == "stopped" {
+            let text = format!("The link of {node} to region {to} has stopped: {last_error}.");
+            return Some(finding(Severity::Error, "region-stopped", to, text, ""));
+        }
         let is_stopped = matches!(state, "paused" | "clock");
         (is_stopped || state != "filling" && lag_ms > LAG_MS_MAX).then(|| {
             let why = if last_error.is_empty() { state } else { last_error };

@@ -2,6 +2,7 @@
 //! sure that they belong together.
 
 use super::directory::{self, call, completed, own_addresses, own_directory};
+use super::older::upgrade;
 use super::registry;
 use super::state::Directory;
 use super::state::speakers::Process;
@@ -37,7 +38,8 @@ pub(super) struct Welcome {
 pub fn told<E: Env>(shared: &Shared<E>, registry: &Registry) -> String {
     let mut told = registry.clone();
     told.regions.insert(registry.me, Member { addresses: own_addresses(shared), ..registry.own().clone() });
-    format!("{}{}{LEVEL_LINE}{}\n", told.to_text(), Process::own(shared).line(), FeatureLevel::CURRENT)
+    let lines = Process::own(shared).line() + &upgrade::lines(shared, registry);
+    format!("{}{lines}{LEVEL_LINE}{}\n", told.to_text(), FeatureLevel::CURRENT)
 }
 
 /// What the node has told that has written a [`Greeting`].
@@ -47,7 +49,16 @@ pub(super) fn text_of(reply: &Value) -> Option<&str> {
 
 /// Of the node that has written a [`Greeting`].
 pub(super) fn level_of(reply: &Value) -> Option<FeatureLevel> {
-    FeatureLevel::parse(line_in(text_of(reply)?, LEVEL_LINE)?)
+    level_in(text_of(reply)?)
+}
+
+fn level_in(told: &str) -> Option<FeatureLevel> {
+    FeatureLevel::parse(line_in(told, LEVEL_LINE)?)
+}
+
+/// Whether the node that has told this text cannot read what this region sends.
+pub(crate) fn is_too_old(own: &Registry, told: &str) -> bool {
+    own.has_writers() && level_in(told) < Some(FeatureLevel::REGION_WRITERS)
 }
 
 /// The rest of the line that begins so.
@@ -163,8 +174,14 @@ async fn say_for_level<E: Env>(
     if greeting.registry.me != to {
         return Err(format!("{address} belongs to region {}", greeting.registry.own().name));
     }
-    let level = level_of(&reply);
+    let (level, told) = (level_of(&reply), text_of(&reply).unwrap_or_default());
     shared.regions.note_level(to, address, level);
+    if is_too_old(own, told) {
+        return Err(format!("{address}: {}", upgrade::TOO_OLD));
+    }
+    if greeting.registry.set_id == own.set_id {
+        upgrade::note(shared, to, told);
+    }
     Ok((connection, greeting, level))
 }
 

@@ -1,18 +1,21 @@
 //! One link: this primary sends a primary of another region the changes of the slots that both have.
 //!
-//! It asks for the positions of these slots, and then works in *rounds*. A round takes one batch from each slot that has news. Slots that
+//! It asks for the positions of these slots (`handshake.rs`), and then works in *rounds*. A round takes one batch from each slot that has news. Slots that
 //! have only something to report join a round twice a second, or take turns (`reports.rs`).
 //! Any error ends the link, and the next one asks for the positions again.
 
 use super::directory::{is_serving, own_slots};
+use super::handshake::Handshake;
+use super::older::{mend, upgrade};
 use super::reports::Reports;
 use super::state::beats::{Answer, Cache};
-use super::{SILENCE, caches, clock, fill, hello, mend, positions};
+use super::{SILENCE, caches, clock, fill, hello, positions, status};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
 use crate::replica::survive::{Copies, Instant, NOT_SERVING, survive};
 use crate::shared::Shared;
+use engine::regions::resync::{self, Next, Outcome};
 use engine::regions::send::{Hindrance, Progress, write_batch};
 use engine::regions::{ApplyEncoder, NO_REGION, SlotSet, definitions};
 use proto::resp::{Value, encode_command};
@@ -43,7 +46,7 @@ pub struct Route {
     pub slots: SlotSet,
     /// All slots of this node. The link ends when they change.
     pub own: Vec<SlotRange>,
-    /// It also ends when another survey begins (`mend.rs`).
+    /// It also ends when another survey begins (`older/mend.rs`).
     pub survey: u64,
 }
 
@@ -62,7 +65,12 @@ enum Awaited {
     /// No reply: all before it were the last of a round that began then, and left nothing.
     RoundEnd(Mono),
     Beat(Mono),
-    Positions,
+    Positions(SlotSet),
+    /// The commands of resyncs. The last of each has its slot.
+    Resyncs {
+        commands: VecDeque<Option<Slot>>,
+        bytes: usize,
+    },
 }
 
 struct Link<E: Env> {
@@ -81,8 +89,13 @@ struct Link<E: Env> {
     number: u64,
     /// By slot. `None`: it is not of this link, or its positions are not known.
     slots: Vec<Option<Box<SlotState>>>,
-    /// Slots whose positions are not known, since they are not filled over there, or are to be filled again.
+    /// Slots that send no batches yet, and those among them that the last answer has called not filled.
     waiting: SlotSet,
+    unfilled: SlotSet,
+    /// `None`: the slots have no writers.
+    handshake: Option<Handshake>,
+    /// Slots that wait for an operator, at the last beat.
+    stopped: usize,
     /// Tells how the filling has ended that this node has begun.
     filling: Option<oneshot::Receiver<Result<(), String>>>,
     /// Slots that are to be looked at.
@@ -126,6 +139,7 @@ impl<E: Env> Link<E> {
         let wants_compression = shared.settings().regions.is_compressed;
         let (connection, level) =
             hello::open_for_data(&shared, route.to, &route.address, wants_compression).await?;
+        upgrade::finish_if_due(&shared).await?;
         Ok(Link {
             connection,
             wants_compression,
@@ -137,6 +151,9 @@ impl<E: Env> Link<E> {
             number: shared.env.rand(),
             slots: Slot::all().map(|_| None).collect(),
             waiting: route.slots.clone(),
+            unfilled: SlotSet::default(),
+            handshake: shared.regions.data.has_writers().then(|| Handshake::new(&route.slots)),
+            stopped: 0,
             filling: None,
             due: SlotSet::default(),
             reports: Reports::default(),
@@ -160,12 +177,19 @@ impl<E: Env> Link<E> {
             let now = self.shared.env.now().mono;
             let (pause, window) =
                 (self.shared.settings().regions.batch, self.shared.settings().regions.window_bytes);
+            if self.handshake.is_none() && self.shared.regions.data.has_writers() && self.questions() == 0 {
+                self.begin_handshake();
+            }
             if now >= beat_at {
                 beat_at = now + BEAT;
                 self.beat(now).await?;
             }
             check_slots(&self.shared, &self.route)?;
-            self.is_surveyed = self.is_surveyed || mend::is_surveyed(&self.shared);
+            if !self.waiting.is_empty() {
+                self.shake_hands(window).await?;
+            }
+            self.is_surveyed =
+                self.is_surveyed || self.handshake.is_some() || mend::is_surveyed(&self.shared);
             let has_room = self.is_surveyed && self.unacked_bytes < window;
             let has_more = has_room && self.round(now, window).await?;
             self.listen(if has_more { now } else { now + pause }).await?;
@@ -194,13 +218,121 @@ impl<E: Env> Link<E> {
             Some(Err(oneshot::error::TryRecvError::Closed)) => return Err("the node ends".into()),
             Some(Err(oneshot::error::TryRecvError::Empty)) | None => {}
         }
-        let is_asked = self.awaited.iter().any(|awaited| matches!(awaited, Awaited::Positions));
-        if !self.waiting.is_empty() && self.filling.is_none() && !is_asked {
-            self.ask(b"POSITIONS", Awaited::Positions).await?;
+        if let Some(handshake) = &mut self.handshake {
+            let is_retry_due = handshake.is_retry_due();
+            for slot in self.waiting.iter() {
+                let is_due = if self.unfilled.contains(slot) { self.filling.is_none() } else { is_retry_due };
+                if is_due {
+                    handshake.ask(slot);
+                }
+            }
+            self.log_stop();
+        } else if !self.waiting.is_empty() && self.filling.is_none() && self.questions() == 0 {
+            self.ask(b"POSITIONS", Awaited::Positions(self.waiting.clone())).await?;
         }
         self.send_registry().await?;
         self.send_definitions().await?;
         self.ask(b"BEAT", Awaited::Beat(now)).await
+    }
+
+    fn questions(&self) -> usize {
+        self.awaited.iter().filter(|awaited| matches!(awaited, Awaited::Positions(_))).count()
+    }
+
+    fn log_stop(&mut self) {
+        let stopped = self.shared.regions.data.stopped_slots(self.route.to, &self.route.slots).len();
+        if std::mem::replace(&mut self.stopped, stopped) == 0
+            && stopped > 0
+            && let Some(registry) = self.shared.regions.data.registry()
+        {
+            let text = status::stop_text(&registry, self.route.to, stopped);
+            tracing::error!("Link to region {}: {text}", registry.name(self.route.to));
+        }
+    }
+
+    /// The slots have just got writers.
+    fn begin_handshake(&mut self) {
+        self.slots.fill_with(|| None);
+        (self.waiting, self.handshake) = (self.route.slots.clone(), Some(Handshake::new(&self.route.slots)));
+    }
+
+    /// Acts on the positions that have come, and asks for those that are due.
+    async fn shake_hands(&mut self, window: usize) -> Result<(), String> {
+        let mut left = self.handshake.as_ref().map_or(0, Handshake::answers);
+        while left > 0 && self.unacked_bytes < window {
+            let (term, mut bytes) = (self.shared.released().term, Vec::new());
+            let commands = self.take_answers(&mut left, &mut bytes)?;
+            if !commands.is_empty() {
+                survive(&self.shared, Instant { term, end: self.shared.feed.end() }, Copies::Online).await?;
+                self.unacked_bytes += bytes.len();
+                self.send(&bytes, Awaited::Resyncs { commands, bytes: bytes.len() }).await?;
+            }
+            self.shared.env.end_piece().await;
+            tokio::task::yield_now().await;
+        }
+        check_slots(&self.shared, &self.route)?;
+        let (regions, to) = (self.shared.regions.data.clone(), self.route.to);
+        while let Some(slots) = self.handshake.as_mut().and_then(|own| own.question(&regions, to)) {
+            self.ask(b"POSITIONS", Awaited::Positions(slots)).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes some of the `left` answers, and writes the commands that they call for. Returns what [`Awaited::Resyncs`] needs of those.
+    fn take_answers(
+        &mut self,
+        left: &mut usize,
+        bytes: &mut Vec<u8>,
+    ) -> Result<VecDeque<Option<Slot>>, String> {
+        let Link { shared, route, gate, slots, waiting, due, handshake, .. } = self;
+        let (engine, regions, _inside) = (&shared.engine, &shared.regions.data, gate.enter_wait());
+        check_slots(shared, route)?;
+        let (handshake, mut commands) = (handshake.as_mut().expect("it has answers"), VecDeque::new());
+        let encoder =
+            resync::Encoder { receiver_id: self.receiver_id, sender: self.me, scale: shared.env.scale() };
+        for _ in 0..SLOTS_PER_TURN.min(*left) {
+            let (slot, mark, theirs) = handshake.next_answer().expect("it was counted");
+            *left -= 1;
+            let next = |guard| {
+                resync::next(engine, regions, &guard, (route.to, mark, &theirs), !shared.state.holds_writes())
+            };
+            match engine.keyspace.lock(slot).map_or(Ok(Next::Later), next).map_err(hindered)? {
+                Next::Later => handshake.push_answer(slot, theirs),
+                Next::Resync(resync) => {
+                    let parts = encoder.resync(slot, &resync, bytes);
+                    commands.extend(std::iter::repeat_n(None, parts - 1).chain([Some(slot)]));
+                }
+                Next::Stop => {
+                    encoder.stop(slot, bytes);
+                    commands.push_back(Some(slot));
+                }
+                Next::Send(progress) => {
+                    handshake.end(slot);
+                    slots[slot.index()] = Some(Box::new(SlotState { tag: slot.tag(), progress }));
+                    waiting.remove(slot);
+                    due.insert(slot);
+                }
+                Next::Ask => {
+                    handshake.end(slot);
+                    handshake.ask(slot);
+                }
+                Next::Wait => handshake.end(slot),
+            }
+            if bytes.len() >= CHUNK_BYTES || engine.keyspace.gate().is_closed() {
+                break;
+            }
+        }
+        Ok(commands)
+    }
+
+    fn take_outcome(&mut self, slot: Slot, reply: &Value) {
+        let handshake = self.handshake.as_mut().expect("it has sent a resync");
+        handshake.end(slot);
+        if reply.as_int() == Some(Outcome::Merged as i64) {
+            handshake.ask(slot);
+        } else if reply.as_int() == Some(Outcome::Undecided as i64) {
+            self.shared.regions.data.note_undecided(slot, self.route.to);
+        }
     }
 
     /// Says HELLO again if the regions have changed, or the addresses of this one.
@@ -235,6 +367,10 @@ impl<E: Env> Link<E> {
             self.shared.regions.with_peer(self.route.to, |peer| peer.lag_ms(self.shared.env.now().mono));
         let (slots, lag_ms) = (self.route.slots.len().to_string(), lag_ms.to_string());
         let level = FeatureLevel::CURRENT.to_string();
+        let ranges = match &awaited {
+            Awaited::Positions(slots) => positions::pack(slots.iter()),
+            _ => positions::pack(self.route.slots.iter()),
+        };
         let words = [
             b"REGION",
             word,
@@ -243,9 +379,14 @@ impl<E: Env> Link<E> {
             slots.as_bytes(),
             lag_ms.as_bytes(),
             level.as_bytes(),
+            &ranges,
         ];
-        let is_mending = self.level >= Some(FeatureLevel::MENDING_REGIONS);
-        encode_command(&words[..if is_mending { words.len() } else { 4 }], &mut bytes);
+        let count = match self.handshake {
+            Some(_) => words.len(),
+            None if self.level >= Some(FeatureLevel::MENDING_REGIONS) => 7,
+            None => 4,
+        };
+        encode_command(&words[..count], &mut bytes);
         self.send(&bytes, awaited).await
     }
 
@@ -301,7 +442,20 @@ impl<E: Env> Link<E> {
 
     /// Takes slots from the front of `rest` until the chunk is full. Returns whether one of them has more.
     fn make_chunk(&mut self, rest: &mut &[Slot], chunk: &mut Chunk) -> Result<bool, String> {
-        let Link { shared, route, gate, slots, due, reports, number, detours, receiver_id, .. } = self;
+        let Link {
+            shared,
+            route,
+            gate,
+            slots,
+            due,
+            reports,
+            number,
+            detours,
+            receiver_id,
+            waiting,
+            handshake,
+            ..
+        } = self;
         let (engine, _inside, mut has_more) = (&shared.engine, gate.enter_wait(), false);
         // Keys of a slot that has left are deleted only after the global lock has been free.
         check_slots(shared, route)?;
@@ -315,6 +469,9 @@ impl<E: Env> Link<E> {
             }
             let Some(&slot) = rest.split_off_first() else { break };
             let Some(state) = &mut slots[slot.index()] else {
+                if let Some(handshake) = handshake {
+                    handshake.ask_if_changed(&shared.regions.data, slot, route.to);
+                }
                 due.remove(slot);
                 continue;
             };
@@ -331,6 +488,13 @@ impl<E: Env> Link<E> {
                 batch,
             );
             drop(guard);
+            if written == Err(Hindrance::Behind) && (handshake.is_some() || shared.regions.data.has_writers())
+            {
+                // It stays due, and is asked for in the next round.
+                slots[slot.index()] = None;
+                waiting.insert(slot);
+                continue;
+            }
             let has_news = written.map_err(hindered)?;
             match !has_news || batch.is_last() {
                 true => [&mut *due, &mut reports.waiting].into_iter().for_each(|slots| slots.remove(slot)),
@@ -368,7 +532,12 @@ impl<E: Env> Link<E> {
     }
 
     fn first_awaited_bytes(&self) -> usize {
-        if let Some(Awaited::Batches { bytes, .. }) = self.awaited.front() { *bytes } else { 0 }
+        match self.awaited.front() {
+            Some(Awaited::Batches { bytes, .. }) => *bytes,
+            // A merge of all items takes far longer than to build a value from its payload.
+            Some(Awaited::Resyncs { bytes, .. }) => 16 * *bytes,
+            _ => 0,
+        }
     }
 
     fn take_replies(&mut self) -> Result<(), String> {
@@ -402,7 +571,20 @@ impl<E: Env> Link<E> {
                     let round_trip = now.since(*sent);
                     self.take_beat(&reply, round_trip);
                 }
-                Awaited::Positions | Awaited::RoundEnd(_) => self.take_positions(&reply)?,
+                Awaited::Resyncs { commands, bytes } => {
+                    let (slot, bytes) =
+                        (commands.pop_front().flatten(), commands.is_empty().then_some(*bytes));
+                    if let Some(slot) = slot {
+                        self.take_outcome(slot, &reply);
+                    }
+                    let Some(bytes) = bytes else { continue };
+                    self.unacked_bytes -= bytes;
+                }
+                Awaited::Positions(asked) => {
+                    let asked = std::mem::take(asked);
+                    self.take_positions(&asked, &reply)?;
+                }
+                Awaited::RoundEnd(_) => unreachable!("it has no reply"),
             }
             self.awaited.pop_front();
         }
@@ -431,10 +613,20 @@ impl<E: Env> Link<E> {
         self.shared.regions.acknowledged.notify_waiters();
     }
 
-    /// The reply names the regions that the receiver does not hear of, its `region-home`, its time, and its room for keys.
+    /// The reply names the regions that the receiver does not hear of, its `region-home`, its time, its room for keys, and its slots that
+    /// wait for a resync.
     fn take_beat(&mut self, reply: &Value, round_trip: Duration) {
         let Some([silent, homes, numbers @ ..]) = reply.as_list() else { return };
         let (time, cache) = numbers.split_at(numbers.len().min(3));
+        if let Some(handshake) = &mut self.handshake
+            && let Some(awaiting) = cache.get(3).and_then(Value::as_bytes).and_then(positions::unpack)
+        {
+            for slot in awaiting.iter().filter(|slot| self.route.slots.contains(*slot)) {
+                self.slots[slot.index()] = None;
+                self.waiting.insert(slot);
+                handshake.ask(slot);
+            }
+        }
         clock::measure(&self.shared, self.route.to, time, round_trip);
         let differs = homes.as_bytes() != Some(self.shared.settings().regions.homes.as_bytes());
         let is_new = self.shared.regions.with_peer(self.route.to, |peer| {
@@ -459,39 +651,47 @@ impl<E: Env> Link<E> {
         }
     }
 
-    fn take_positions(&mut self, reply: &Value) -> Result<(), String> {
+    fn take_positions(&mut self, asked: &SlotSet, reply: &Value) -> Result<(), String> {
         check_slots(&self.shared, &self.route)?;
         let address = &self.route.address;
         let mut told = positions::read(reply)
             .ok_or_else(|| format!("{address} names its positions in an unknown form"))?;
-        let is_partial = positions::is_partial(reply);
-        for slot in self.waiting.clone().iter() {
+        for slot in asked.iter() {
             let own = told
                 .slots
                 .remove(&slot)
                 .ok_or_else(|| format!("{address} does not serve slot {slot} any more"))?;
-            let (regions, mut progress) = (&self.shared.regions.data, own.map(Progress::new));
-            progress
-                .iter()
-                .for_each(|progress| progress.look_for_loss(regions, slot, self.route.to, is_partial));
-            if self.level >= Some(FeatureLevel::BOUNDED_REGIONS) {
-                progress = progress.and_then(|progress| progress.unless_lapsed(regions, slot, self.route.to));
+            self.unfilled.remove(slot);
+            match (&mut self.handshake, own) {
+                (Some(handshake), Some(own)) => handshake.push_answer(slot, own),
+                (Some(handshake), None) => {
+                    handshake.end(slot);
+                    self.unfilled.insert(slot);
+                }
+                (None, own) => match own
+                    .and_then(|own| mend::look_at(&self.shared, &self.route, self.level, (slot, own), reply))
+                {
+                    Some(progress) => {
+                        self.slots[slot.index()] = Some(Box::new(SlotState { tag: slot.tag(), progress }));
+                        self.waiting.remove(slot);
+                        self.due.insert(slot);
+                    }
+                    None => self.unfilled.insert(slot),
+                },
             }
-            if let Some(progress) = progress {
-                self.slots[slot.index()] = Some(Box::new(SlotState { tag: slot.tag(), progress }));
-                self.waiting.remove(slot);
-                self.due.insert(slot);
-            }
+        }
+        if self.questions() > 1 {
+            return Ok(());
         }
         proto::lock(&self.shared.regions.survey).told.insert((self.route.to, address.to_string()));
         let wanted = positions::wanted(reply);
         let slots: SlotSet = self
-            .waiting
+            .unfilled
             .iter()
             .filter(|slot| told.source == Some(self.me) || wanted.contains(*slot))
             .take(caches::slots_per_fill(&self.shared, self.route.to, address))
             .collect();
-        if !slots.is_empty() {
+        if !slots.is_empty() && self.filling.is_none() {
             let route = Route { slots, ..self.route.clone() };
             self.filling =
                 Some(fill::start(&self.shared, route, self.receiver_id, told.source == Some(self.me)));

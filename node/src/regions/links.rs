@@ -2,8 +2,9 @@
 
 use super::directory::{each_slot, own_slots};
 use super::link::{self, Route};
+use super::older::mend;
 use super::state::{Directory, LinkState};
-use super::{Task, compare, hello, mend};
+use super::{Task, compare, hello};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::SlotSet;
@@ -58,7 +59,7 @@ pub async fn keep<E: Env>(shared: Arc<Shared<E>>, to: Region) {
         answering.sort_by_key(|address| !links.running.contains_key(address));
         retry =
             if shared.env.now().mono.since(began) > RETRY_MAX { RETRY_MIN } else { RETRY_MAX.min(2 * retry) };
-        tokio::time::sleep(retry).await;
+        links.pause(retry).await;
     }
 }
 
@@ -99,6 +100,16 @@ impl<E: Env> Links<E> {
             self.note_failure(format!("{} slots have no primary there", left.len()));
         }
         left.is_empty()
+    }
+
+    /// A region that calls after a silence has just come back, and holds its writes until this link is up.
+    async fn pause(&self, time: Duration) {
+        let heard = || self.shared.regions.with_peer(self.to, |peer| peer.last_heard);
+        let (began, before) = (self.shared.env.now().mono, heard());
+        let is_silent = before.is_none_or(|at| began.since(at) > RETRY_MAX);
+        while self.shared.env.now().mono.since(began) < time && !(is_silent && heard() != before) {
+            tokio::time::sleep(LOOK).await;
+        }
     }
 
     /// Whether a link has ended.

@@ -2,6 +2,7 @@
 
 use super::directory::{self, call, is_serving, open_own, own_addresses, own_slots};
 use super::hello::{self, Greeting};
+use super::older::upgrade;
 pub use super::wait::wait;
 use super::{caches, registry, room, speakers};
 use crate::env::Env;
@@ -217,6 +218,9 @@ async fn admit_at<E: Env>(
     let reply = call(&mut connection, &Vec::from_iter(args.map(str::as_bytes))).await;
     let reply = reply.map_err(|why| format!("{address}: {why}"))?;
     let greeting = Greeting::read(&reply, address)?;
+    if hello::text_of(&reply).is_some_and(upgrade::has_writers) && !upgrade::is_ready(shared) {
+        return Err(upgrade::TOO_OLD.into());
+    }
     let is_older = words.is_empty() && hello::level_of(&reply) < Some(FeatureLevel::BOUNDED_REGIONS);
     match greeting.registry.phase {
         // An older release would go on refusing the number's next region.
@@ -327,6 +331,22 @@ pub(crate) async fn resume<E: Env>(shared: Arc<Shared<E>>, name: String) -> Resu
     .await
 }
 
+/// REGION YIELD, for the slots of this node. Returns how many have yielded.
+pub(crate) fn yield_to<E: Env>(shared: &Shared<E>, name: &str) -> Result<usize, String> {
+    let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    let other = find_other(&registry, name)?;
+    if !is_serving(shared) {
+        return Err(engine::Error::ReadOnlyReplica.to_string());
+    }
+    let count = shared.regions.data.yield_to(other, &directory::each_slot(&own_slots(shared)).collect());
+    if count > 0 {
+        tracing::warn!(
+            "By REGION YIELD, {count} slots take the data of region {name} where they cannot be merged"
+        );
+    }
+    Ok(count)
+}
+
 /// Waits until all other regions have what all primaries have written.
 async fn drain<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(), String> {
     holdings(shared, Phase::Leaving.name(), true).await?;
@@ -375,13 +395,14 @@ pub async fn with_other<E: Env>(
     name: String,
     change: fn(&mut Registry, Region),
 ) -> Result<(), String> {
-    let change = |registry: &mut Registry| match registry.find(&name) {
+    registry::change(&shared, |registry| find_other(registry, &name).map(|other| change(registry, other)))
+        .await
+}
+
+fn find_other(registry: &Registry, name: &str) -> Result<Region, String> {
+    match registry.find(name) {
         Some(number) if number == registry.me => Err(format!("ERR {name} is this region")),
-        Some(number) => {
-            change(registry, number);
-            Ok(())
-        }
+        Some(number) => Ok(number),
         None => Err(format!("ERR There is no region {name}")),
-    };
-    registry::change(&shared, change).await
+    }
 }

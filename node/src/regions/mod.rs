@@ -2,8 +2,8 @@
 //!
 //! The crate `regions` has the rules, and `engine::regions` notes writes and merges batches. This folder connects the nodes.
 //! Each primary keeps a link to each primary of another region with which it has slots in common (`links.rs`, `link.rs`). It is a
-//! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`),
-//! and so do slots that have lost data (`mend.rs`). Links also show who speaks for a region (`speakers.rs`), and what time it is (`clock.rs`).
+//! client there, so routing, users, TLS and durability are those of any client. A region that has joined gets a snapshot first (`fill.rs`).
+//! A new primary of a slot gets a resync, which brings what it has lost (`handshake.rs`). Links also show who speaks for a region (`speakers.rs`), and what time it is (`clock.rs`).
 //! Memory is bounded by `limit.rs` and `caches.rs`. `compare.rs` looks for data that differ.
 //!
 //! Links run on a thread of their own. Changes of membership (`membership.rs`), snapshots and commands for a key's home region (`home.rs`)
@@ -21,6 +21,7 @@ pub mod directory;
 pub(crate) mod file;
 mod fill;
 pub mod findings;
+mod handshake;
 pub mod hello;
 mod home;
 mod indexes;
@@ -28,13 +29,14 @@ mod limit;
 mod link;
 mod links;
 pub mod membership;
-pub(crate) mod mend;
 pub(crate) mod messages;
+pub(crate) mod older;
 pub mod positions;
 pub mod registry;
 mod reports;
 pub(crate) mod room;
 pub(crate) mod speakers;
+pub(crate) mod start;
 pub mod state;
 pub mod status;
 pub(crate) mod takeover;
@@ -63,7 +65,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
 
 /// When the node has started, and knows whether it belongs to a region.
 pub(crate) fn start<E: Env>(shared: &Arc<Shared<E>>) {
-    mend::end_start(shared);
+    start::Hold::default().look(shared);
     look(shared);
 }
 

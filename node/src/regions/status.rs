@@ -65,10 +65,29 @@ pub fn of<E: Env>(shared: &Shared<E>) -> Option<Status> {
     let others = others.iter().map(|region| other(shared, &registry, region, !own.is_empty(), now)).collect();
     let state = match () {
         () if registry.is_copy() => "copy",
-        () if !regions.losses.is_empty() => "mending",
+        () if is_mending(shared) => "mending",
         () => registry.phase.name(),
     };
     Some(Status { name: registry.own().name.clone(), state, numbers, others })
+}
+
+/// Whether the node has lost data, and has not got all of it back yet.
+pub(crate) fn is_mending<E: Env>(shared: &Shared<E>) -> bool {
+    let regions = &shared.regions.data;
+    !regions.losses.is_empty() || regions.is_mending(&each_slot(&own_slots(shared)).collect())
+}
+
+/// Slots of this node that cannot be merged with a region until an operator has chosen.
+pub(super) fn slots_stopped<E: Env>(shared: &Shared<E>, region: Region) -> usize {
+    shared.regions.data.stopped_slots(region, &each_slot(&own_slots(shared)).collect()).len()
+}
+
+/// What the log and `last_error` say of such slots.
+pub(super) fn stop_text(registry: &Registry, region: Region, slots: usize) -> String {
+    let (own, other) = (&registry.own().name, registry.name(region));
+    format!(
+        "{slots} slots cannot be merged, since both regions have data that the other has lost. To keep those of {other}, run 'shoal-cli region yield {other}' in {own}. To keep those of {own}, run 'shoal-cli region yield {own}' in {other}"
+    )
 }
 
 fn other<E: Env>(
@@ -80,11 +99,13 @@ fn other<E: Env>(
 ) -> Other {
     let peer: Peer = shared.regions.with_peer(region, |peer| peer.clone());
     let ms_since = |time| now.since(time).as_millis() as u64;
+    let stopped = slots_stopped(shared, region);
     let state = match () {
         () if !is_primary => "replica",
         () if registry.paused.contains(region) => "paused",
         () if peer.error.contains(CLOCK_ERROR) => "clock",
         () if !peer.is_covered || peer.links.values().any(|link| !link.is_up) => "unreachable",
+        () if stopped > 0 => "stopped",
         () if peer.links.values().any(|link| link.is_filling) => "filling",
         () => "online",
     };
@@ -108,7 +129,9 @@ fn other<E: Env>(
             ("last_seen_ms", peer.last_seen.map_or(-1, |time| ms_since(time) as i64)),
             ("compressed", is_compressed.into()),
         ],
-        last_error: if peer.error.is_empty() && peer.has_other_homes {
+        last_error: if state == "stopped" {
+            stop_text(registry, region, stopped)
+        } else if peer.error.is_empty() && peer.has_other_homes {
             "its region-home is not that of this node".into()
         } else {
             peer.error
@@ -120,7 +143,7 @@ fn other<E: Env>(
 pub(crate) fn more_numbers<E: Env>(shared: &Shared<E>) -> [(&'static str, i64); 5] {
     let regions = &shared.regions.data;
     [
-        ("slots_refilled", regions.losses.refilled() as i64),
+        ("slots_refilled", regions.losses.refilled() as i64 + regions.full_resyncs() as i64),
         ("slots_to_refill", regions.sum_of(|own| usize::from(!own.ledger.lapsed().is_empty())) as i64),
         ("evicted_only_here", regions.sum_of(|own| own.ledger.evicted_keys().len()) as i64),
         ("clock_error_ms", clock::error_ms(shared)),

@@ -2,9 +2,11 @@
 //! lost data, is a copy, or keeps too much for another.
 
 use super::directory::{call, each_slot, is_serving, open_own, own_slots};
-use super::limit::{self, Limit};
+use super::limit::Limit;
+use super::older::{lapse, mend, upgrade};
 use super::speakers::IS_COPY;
-use super::{Task, caches, clock, file, links, mend, messages, positions, registry, status};
+use super::start::Hold;
+use super::{Task, caches, clock, file, links, messages, positions, registry, status};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::send::Chores;
@@ -79,6 +81,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         recalls: false,
         recalled_parts: 0,
     };
+    let mut hold = Hold::default();
     let _indexes = Task::spawn(super::indexes::run(shared.clone()));
     for looks in (0..).take_while(|_| !shared.regions.is_stopped.load(Ordering::Relaxed)) {
         upkeep.renew_role().await;
@@ -93,7 +96,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
             mend::look(&shared, registry, &mut upkeep.handing_in).await;
             status::note_whole_links(&shared, registry);
         }
-        mend::end_start(&shared);
+        hold.look(&shared);
         upkeep.renew_eviction(registry.as_deref());
         if looks % LOOKS_PER_SEARCH == 0 && is_serving {
             upkeep.search();
@@ -209,6 +212,8 @@ impl<E: Env> Upkeep<E> {
             && !each_slot(&own_slots(&shared)).any(|slot| regions.is_unfilled(slot))
         {
             self.deciding = Some(Task::spawn(end_filling(shared, registry.clone())));
+        } else if upgrade::is_due(&shared, registry) {
+            self.deciding = Some(Task::spawn(finish_upgrade(shared)));
         }
     }
 
@@ -270,7 +275,7 @@ impl<E: Env> Upkeep<E> {
         let (now, stamp_limit) = (shared.env.now().wall, stamp_limit(shared));
         for slots in Vec::from_iter(untidy.iter()).chunks(SLOTS_PER_TURN) {
             let inside = gate.enter_wait();
-            let away = limit::away(shared, registry);
+            let away = lapse::away(shared, registry);
             let chores = Chores { now, may_write_sums, stamp_limit, away, is_full: false, recall_parts };
             if !is_serving(shared) || shared.state.holds_writes() || own_slots(shared) != own {
                 return;
@@ -307,6 +312,13 @@ async fn fall_behind<E: Env>(shared: Arc<Shared<E>>, is_copy: bool) {
         tracing::warn!(
             "This node must not write for its region any more, and cannot tell its cluster: {why}"
         );
+        tokio::time::sleep(LOOK * LOOKS_PER_COUNT as u32).await;
+    }
+}
+
+async fn finish_upgrade<E: Env>(shared: Arc<Shared<E>>) {
+    if let Err(why) = upgrade::finish_if_due(&shared).await {
+        tracing::warn!("All regions have been upgraded, and this node cannot tell its cluster: {why}");
         tokio::time::sleep(LOOK * LOOKS_PER_COUNT as u32).await;
     }
 }

@@ -46,6 +46,7 @@ enum End {
     Diverged,
     LacksSeries,
     LacksGraphs,
+    LacksWriters,
     Io(std::io::Error),
     Nonsense(String),
 }
@@ -68,6 +69,7 @@ impl fmt::Display for End {
             End::Diverged => f.write_str("its data have diverged, and are discarded first"),
             End::LacksSeries => f.write_str("its release has no time series"),
             End::LacksGraphs => f.write_str("its release has no graphs"),
+            End::LacksWriters => f.write_str("its release cannot read the ledgers of this region"),
             End::SnapshotFailed => f.write_str("the snapshot failed"),
             End::RdbSent => f.write_str("the RDB transfer is complete"),
             End::Io(error) => error.fmt(f),
@@ -345,6 +347,13 @@ impl<E: Env> Link<'_, E> {
         if let Some(None) = graph_bar {
             self.write(b"-NOMASTERLINK This server has had graphs: upgrade the replica\r\n").await?;
             return Err(End::LacksGraphs);
+        }
+        if self.shared.regions.data.has_writers()
+            && level.is_some_and(|own| own < proto::FeatureLevel::REGION_WRITERS)
+        {
+            self.write(b"-NOMASTERLINK This region has reached feature level 10: upgrade this replica\r\n")
+                .await?;
+            return Err(End::LacksWriters);
         }
         let lacks_fine_times = is_shoal && level < Some(proto::FeatureLevel::FINE_TIMES);
         let _time_bar = lacks_fine_times.then(|| self.shared.graphs.bar_fine_times());

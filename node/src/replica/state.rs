@@ -305,6 +305,11 @@ impl ReplicationState {
         self.state().levels.insert(client, level);
     }
 
+    /// Among this node and the replicas that have named one. Redis and Valkey name none.
+    pub(crate) fn lowest_named_level(&self) -> Option<FeatureLevel> {
+        FeatureLevel::lowest(self.state().levels.values().copied().map(Some))
+    }
+
     /// Whether a replica has announced a second connection with such a token.
     pub fn has_side_link(&self, is_meant: impl Fn(ReplId) -> bool) -> bool {
         self.state().replicas.values().filter_map(|replica| replica.greeting.token).any(is_meant)

@@ -136,7 +136,7 @@ fn drop_later_owners(backup: &mut Backup, owners: &[Owner], id: OwnerId) {
 
 /// Other regions have newer keys than any backup, and would not notice that old ones have taken their place.
 fn leaves_it_to_regions(registry: Option<::regions::Registry>) -> bool {
-    let is_refilled = registry.as_ref().is_some_and(crate::regions::mend::is_refilled);
+    let is_refilled = registry.as_ref().is_some_and(crate::regions::start::is_refilled);
     if is_refilled {
         tracing::info!("restore-from is skipped: this node gets its keys from the other regions");
     }

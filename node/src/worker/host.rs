@@ -217,6 +217,12 @@ impl<E: Env> Host for NodeHost<'_, E> {
     fn log_command(&mut self, spec: &Spec, args: Args) {
         crate::observe::audit::command(self.client, spec, args);
     }
+    fn awaits_only_regions(&self) -> bool {
+        let shared = self.shared;
+        shared.regions.data.has_writers()
+            && !shared.state.holds_writes()
+            && !shared.pause.holds_writes(shared.env.now().mono)
+    }
     fn log_flush(&mut self, db: Option<u16>) {
         crate::observe::audit::flush(self.client, db);
     }

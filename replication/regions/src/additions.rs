@@ -1,4 +1,4 @@
-//! What a region has added to a value that is sent whole, such as a HyperLogLog (R32).
+//! What a region has added to a value that is sent whole, such as a HyperLogLog or a piece of a Bloom filter (R32).
 //!
 //! The write of such a value wins against a removal that has not seen it, and would bring back all that was removed. So the region that
 //! has added to it keeps what it has added. When such a removal comes, it writes a value that has nothing else.
@@ -11,7 +11,7 @@
 use crate::address::Address;
 use crate::item::{Item, Version};
 use crate::receive::Merge;
-use crate::{Kind, Region, Stamp, Write};
+use crate::{Kind, Region, RegionLedger, Stamp, Write};
 
 /// No type has this number. The name of such an item is what was added.
 pub(crate) const ADDITIONS: Kind = Kind::Collection(127);
@@ -22,6 +22,29 @@ impl Write<'_> {
     pub fn note_addition(&mut self, key: &[u8], addition: &[u8]) {
         let version = Version::written(self.ledger.last_own_change()).removed(self.ledger.cut());
         self.ledger.change(Address::item(key, ADDITIONS, addition), |item| item.version = version);
+    }
+
+    /// Writes an item of a collection by setting some bits, as BF.ADD does. They are kept for as long as its other bits are settled.
+    #[doc(hidden)]
+    pub fn mark(&mut self, key: &[u8], kind: Kind, name: &[u8], bits: &[u8]) {
+        let marks = match self.ledger.record(Address::item(key, kind, name)) {
+            Some(own) => self.ledger.marks_of(key, name, &own),
+            None => Some(vec![0; bits.len()]),
+        };
+        self.put(key, kind, name, b"");
+        if let Some(marks) = marks {
+            self.note_addition(key, name);
+            let all = marks.iter().zip(bits).map(|(old, new)| old | new).collect();
+            self.ledger.change(Address::item(key, ADDITIONS, name), |item| item.value = Some(all));
+        }
+    }
+}
+
+impl RegionLedger {
+    /// `None`: the item's last write is not by [`Write::mark`].
+    fn marks_of(&self, key: &[u8], name: &[u8], item: &Item) -> Option<Vec<u8>> {
+        let marks = self.record(Address::item(key, ADDITIONS, name))?;
+        marks.value.clone().filter(|_| Version::written(marks.version.stamp) == item.version)
     }
 }
 
@@ -36,6 +59,23 @@ impl Item {
 }
 
 impl Merge<'_> {
+    /// An item has outlasted a clear by a command. If this region has only marked it, it keeps nothing but these bits.
+    pub(crate) fn keep_marks_alone(&mut self, address: Address<'_>, kind: Kind, item: &mut Item) {
+        let Some((marks, value)) =
+            self.write.ledger.marks_of(address.key, address.name, item).zip(item.value.as_ref())
+        else {
+            return;
+        };
+        if let Some(rest) = self.write.values.with_marks(kind, value, &marks).filter(|rest| rest != value) {
+            // A removal that has seen the item may follow the clear, and is to win.
+            item.write(
+                Version { reviver: Some(self.write.me), ..item.version },
+                Some(rest),
+                self.write.stamp(),
+            );
+        }
+    }
+
     /// If `other` is a write of a sketch that wins against this region's removal without having seen it: what that removal has seen.
     pub(crate) fn overtaken_removal(&self, kind: Kind, own: &Item, other: &Item) -> Option<Stamp> {
         let Write { ledger, values, me, .. } = &self.write;

@@ -87,6 +87,8 @@ pub(crate) struct Item {
     pub counter: Option<Box<Counter>>,
     /// The change that has made the version, where later changes hide it. Only slots with writers keep it. See [`Item::made_at`].
     pub origin: Stamp,
+    /// Of a whole value: its last change by a command or by expiry, where later ones only send it again or recall it. As with `origin`.
+    pub edited: Option<Stamp>,
 }
 
 impl Item {
@@ -103,9 +105,12 @@ impl Item {
     }
     /// The stamp of its change, if one region has changed it, and neither by increments nor by expiry.
     pub fn only_change(&self) -> Option<Stamp> {
-        self.changes
-            .only()
-            .filter(|_| self.counter.is_none() && self.expired.is_none() && self.origin == Stamp::default())
+        self.changes.only().filter(|_| {
+            self.counter.is_none()
+                && self.expired.is_none()
+                && self.origin == Stamp::default()
+                && self.edited.is_none()
+        })
     }
     /// The stamp for which it equals [`Item::written`].
     pub fn only_write(&self) -> Option<Stamp> {
@@ -131,6 +136,10 @@ impl Item {
     pub fn has_seen_more_than(&self, other: &Item) -> bool {
         let theirs = other.counter.as_ref().map(|counter| &counter.seen);
         self.counter.as_ref().is_some_and(|own| own.seen.has_more_than(theirs))
+    }
+    /// Whether a merge would give another state more than marks for sending.
+    pub fn has_news_for(&self, other: &Item) -> bool {
+        self.version > other.version || self.has_added_more_than(other) || self.has_seen_more_than(other)
     }
     /// What the keyspace is to show of a state that has its written value.
     pub fn shown(&self, kind: Kind, values: &dyn Values) -> Option<Vec<u8>> {
@@ -178,8 +187,12 @@ impl Item {
         if self.has_run_out() && self.expired.is_some_and(|own| own.region() == stamp.region()) {
             self.expired = Some(stamp);
         }
-        self.origin = self.made_at();
+        (self.origin, self.edited) = (self.made_at(), Some(self.edited_at()));
         self.changes.set(stamp.region(), stamp);
+    }
+    /// Its last change by a command or by expiry.
+    pub fn edited_at(&self) -> Stamp {
+        self.edited.unwrap_or_else(|| self.changes.greatest())
     }
     /// Whether its counter has totals of writers.
     pub fn has_writers(&self) -> bool {
@@ -194,11 +207,6 @@ impl Item {
             _ if self.version.is_removed() => self.changes.greatest(),
             _ => self.version.stamp,
         }
-    }
-    /// The last change that has made the version or has added to it. Changes that only send it again do not count.
-    pub fn changed_at(&self) -> Stamp {
-        let totals = self.counter.iter().flat_map(|counter| counter.totals.iter());
-        totals.map(|(_, total)| total.last).fold(self.made_at(), Stamp::max)
     }
     /// The version with which the sum of all that it has is written (R25). It is right above its changes, so any other write wins.
     pub fn version_of_sum(&self) -> Version {
@@ -215,7 +223,7 @@ impl Item {
             counter.seen = counter.totals.clone();
         }
         self.changes.set(stamp.region(), stamp);
-        self.origin = Stamp::default();
+        (self.origin, self.edited) = (Stamp::default(), None);
     }
     /// An increment in this region.
     pub fn add(&mut self, amount: Amount, stamp: Stamp, writer: WriterId) {
@@ -228,6 +236,7 @@ impl Item {
             None => Total { writer, first: stamp, last: stamp, sum: amount },
         };
         totals.set(stamp.region(), total);
+        self.edited = None;
         self.changes.set(stamp.region(), stamp);
     }
 
@@ -261,6 +270,7 @@ impl Item {
 
     pub fn merge(&mut self, other: &Item) {
         self.merge_version(other);
+        self.edited = self.edited.or(other.edited).map(|_| self.edited_at().max(other.edited_at()));
         self.changes.join(&other.changes);
         if let Some(other) = &other.counter {
             let own = self.counter.get_or_insert_default();

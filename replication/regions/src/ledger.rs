@@ -6,8 +6,8 @@
 
 use crate::address::{Address, Part};
 use crate::evicted::EvictedKeys;
-use crate::hand_in::{CounterRemovals, InheritedTotals};
 use crate::item::Item;
+use crate::older::hand_in::{CounterRemovals, InheritedTotals};
 use crate::progress::Progress;
 use crate::records::Records;
 use crate::values::value_of;

@@ -5,7 +5,7 @@
 //! The keyspace stays as it is. Each slot has a [`RegionLedger`] beside it, with a record for each item that some region may still
 //! lack. Regions exchange these records, not commands, so a key that was written a million times is sent once.
 //!
-//! Comments cite the rules R1 to R36, which are in docs/protocol.md.
+//! Comments cite the rules R1 to R37, which are in docs/protocol.md.
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -15,11 +15,9 @@ mod additions;
 mod address;
 mod entry;
 mod evicted;
-mod hand_in;
 mod hidden;
 mod index;
 mod item;
-mod lapse;
 mod last_set;
 mod ledger;
 mod lineage;
@@ -27,6 +25,7 @@ mod list;
 mod lost;
 #[cfg(test)]
 mod model;
+mod older;
 mod places;
 mod progress;
 mod ranges;
@@ -65,6 +64,8 @@ pub use region::{Members, Region, RegionSet};
 pub use registry::{Member, Phase, Registry, SETTING_PREFIX, Setting, is_region_name};
 #[doc(hidden)]
 pub use resync::{Resync, ResyncRefusal};
+#[doc(hidden)]
+pub use send::SentRecords;
 pub use send::{Batch, Cursor, Positions, SentItem, WrittenBatch};
 pub use slot::{Extras, SlotLedger};
 pub use stamp::Stamp;

@@ -5,8 +5,7 @@
 
 use crate::region::ByRegion;
 use crate::wire::{Damaged, In, Out, require};
-use crate::{Region, Stamp};
-use std::collections::BTreeMap;
+use crate::{Region, RegionSet, Stamp};
 
 /// One start of a primary. The default stands for all that wrote before the slot had writers.
 #[doc(hidden)]
@@ -74,6 +73,11 @@ impl Lineage {
         self.writer(id).map_or(Stamp::default(), |writer| writer.until)
     }
 
+    /// The changes of a writer are above this stamp.
+    pub fn start_of(&self, id: WriterId) -> Stamp {
+        self.writer(id).map_or(Stamp::default(), |writer| writer.from)
+    }
+
     /// The slot has all changes of a writer up to here.
     pub fn advance(&mut self, id: WriterId, until: Stamp) {
         let writer = self.entry(id);
@@ -99,6 +103,7 @@ impl Lineage {
 
     /// In the writer's own region.
     pub fn begin(&mut self, id: WriterId, clock: Stamp) {
+        self.writers.reserve_exact(1);
         self.writers.push(Writer { id, from: clock, ..Writer::default() });
         self.pending = Some(id);
     }
@@ -218,6 +223,7 @@ impl Lineage {
     }
     fn entry(&mut self, id: WriterId) -> &mut Writer {
         let at = self.writers.iter().position(|writer| writer.id == id).unwrap_or_else(|| {
+            self.writers.reserve_exact(1);
             self.writers.push(Writer { id, ..Writer::default() });
             self.writers.len() - 1
         });
@@ -258,13 +264,14 @@ impl Lineage {
             let ended_at = has_ended.then(|| input.stamp()).transpose()?;
             lineage.writers.push(Writer { id, from, until, touched, ended_at });
         }
+        lineage.writers.shrink_to_fit();
         Ok(lineage)
     }
 }
 
-/// The lineages of some regions.
+/// The lineages of some regions, in their order. Each slot has them, so they take no spare room.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Lineages(pub BTreeMap<Region, Lineage>);
+pub(crate) struct Lineages(Vec<(Region, Lineage)>);
 
 impl Lineages {
     pub fn of(&self, region: Region) -> &Lineage {
@@ -276,7 +283,24 @@ impl Lineages {
             pending: None,
             dropped_until: Stamp::from_bits(0),
         };
-        self.0.get(&region).unwrap_or(&NONE)
+        self.0.iter().find(|(own, _)| *own == region).map_or(&NONE, |(_, lineage)| lineage)
+    }
+    pub fn entry(&mut self, region: Region) -> &mut Lineage {
+        let at = self.0.binary_search_by_key(&region, |(own, _)| *own).unwrap_or_else(|at| {
+            self.0.reserve_exact(1);
+            self.0.insert(at, (region, Lineage::default()));
+            at
+        });
+        &mut self.0[at].1
+    }
+    pub fn iter(&self) -> impl Iterator<Item = (Region, &Lineage)> {
+        self.0.iter().map(|(region, lineage)| (*region, lineage))
+    }
+    pub fn regions(&self) -> RegionSet {
+        self.iter().map(|(region, _)| region).collect()
+    }
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
     pub fn confirmed(&self) -> ByRegion<WriterId> {
         let mut all = ByRegion::default();
@@ -287,18 +311,18 @@ impl Lineages {
     }
 
     pub fn write(&self, out: &mut Out<'_>) {
-        out.number(self.0.keys().copied().collect::<crate::RegionSet>().to_bits());
-        for lineage in self.0.values() {
+        out.number(self.regions().to_bits());
+        for (_, lineage) in &self.0 {
             lineage.write(out);
         }
     }
     pub fn read(input: &mut In<'_>) -> Result<Lineages, Damaged> {
         let regions = input.regions()?;
-        regions
-            .iter()
-            .map(|region| Ok((region, Lineage::read(input)?)))
-            .collect::<Result<_, _>>()
-            .map(Lineages)
+        let mut all = Vec::with_capacity(regions.iter().count());
+        for region in regions.iter() {
+            all.push((region, Lineage::read(input)?));
+        }
+        Ok(Lineages(all))
     }
 }
 
@@ -312,15 +336,15 @@ pub(crate) struct History {
 impl History {
     /// Whether this copy has all changes of which `other` may have no record any more.
     pub fn covers(&self, other: &History) -> bool {
-        other.lineages.0.keys().all(|region| self.covers_in(*region, other))
+        other.lineages.regions().iter().all(|region| self.covers_in(region, other))
     }
 
     /// Whether `other` can merge a resync of this copy. Of two pasts it must not take the values of one and keep the writers of the other.
     pub fn may_resync(&self, other: &History) -> bool {
-        let is_later = |(region, own): (&Region, &Lineage)| {
-            other.covers_in(*region, self) || own.term >= other.lineages.of(*region).term
+        let is_later = |(region, own): (Region, &Lineage)| {
+            other.covers_in(region, self) || own.term >= other.lineages.of(region).term
         };
-        self.covers(other) && self.lineages.0.iter().all(is_later)
+        self.covers(other) && self.lineages.iter().all(is_later)
     }
 
     fn covers_in(&self, region: Region, other: &History) -> bool {

@@ -6,7 +6,7 @@
 //! Invariant: no place is given twice, since each ends in the stamp of its write (R15). So a change of an entry that was popped meanwhile
 //! never meets a newer entry.
 
-use crate::{Kind, Stamp, Write};
+use crate::{Kind, RegionLedger, Stamp, Write};
 
 /// Where a new entry goes, by the places of its neighbours.
 #[derive(Clone, Copy, Debug)]
@@ -26,9 +26,17 @@ impl Write<'_> {
     /// Adds an entry to a list: LPUSH, RPUSH, LINSERT. LSET is [`Write::put`] with the entry's place, and a pop is [`Write::remove`].
     /// Returns its place.
     pub fn insert(&mut self, key: &[u8], kind: Kind, gap: Gap<'_>, value: &[u8]) -> Vec<u8> {
-        let place = place(gap, self.stamp(), self.ledger.cut());
+        let place = place(gap, self.stamp(), self.ledger.runs_end());
         self.put(key, kind, &place, value);
         place
+    }
+}
+
+impl RegionLedger {
+    /// Runs that end up to here do not go on. A pending writer may lack entries that its region has put behind an earlier writer's run.
+    #[inline]
+    fn runs_end(&self) -> Stamp {
+        if self.is_pending() { self.cut().max(self.writer_start()) } else { self.cut() }
     }
 }
 

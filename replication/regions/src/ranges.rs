@@ -79,20 +79,16 @@ fn address<'a>(key: &'a [u8], kind: Kind, name: &'a [u8]) -> Address<'a> {
 
 /// The time of a whole value or of its removal. Ranges from before it are not visible.
 pub(crate) fn time_of(whole: &Item) -> Stamp {
-    if whole.version.is_removed() { whole.changed_at() } else { whole.version.stamp }
+    if whole.version.is_removed() { whole.edited_at() } else { whole.version.stamp }
 }
 
 /// When a region has last written or removed a whole value. Its expiry does not count: a range from before expires with the value, or the
 /// expiry is refused. Nor does that refusal count. A range on top of it would stand on top of later values of its own region too.
 fn last_write_of(region: Region, whole: &Item) -> Stamp {
     let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written;
-    let is_repeated = whole.origin != Stamp::default() && whole.changes.of(region) > whole.changed_at();
     if !has_expired && !whole.version.is_revived() {
-        match is_repeated {
-            true if whole.origin.region() == region => whole.origin,
-            true => Stamp::default(),
-            false => whole.changes.of(region),
-        }
+        let edited = whole.edited.map(|last| if last.region() == region { last } else { Stamp::default() });
+        edited.unwrap_or(whole.changes.of(region))
     } else if whole.version.stamp.region() == region {
         whole.version.stamp
     } else {
@@ -126,7 +122,7 @@ impl RegionLedger {
     fn range(&self, key: &[u8], kind: Kind, bits: Bits) -> Option<Patch<'_>> {
         Some(Patch { bits, item: self.record(address(key, kind, &bits.name()))? })
     }
-    fn has_ranges(&self, key: &[u8], kind: Kind) -> bool {
+    pub(crate) fn has_ranges(&self, key: &[u8], kind: Kind) -> bool {
         self.records.has_ranges() && self.ranges(key, kind, b"").next().is_some()
     }
     pub(crate) fn newest_range(&self, key: &[u8], kind: Kind) -> Stamp {
@@ -168,8 +164,13 @@ impl Write<'_> {
     pub fn set_bits(&mut self, key: &[u8], kind: Kind, bits: Bits, bytes: &[u8]) {
         self.open(key, kind);
         self.values.set_bits(key, kind, bits, bytes);
-        if self.ledger.record(Address::item(key, kind, b"")).is_some_and(|whole| whole.counter.is_some()) {
+        let whole = self.ledger.record(Address::item(key, kind, b"")).unwrap_or_default();
+        if whole.counter.is_some() {
             return self.note_write(Address::item(key, kind, b""));
+        }
+        // A region that answers a recall would otherwise have no version for the string but a new one, which wins against later writes.
+        if whole.version.is_removed() && self.ledger.has_writers() {
+            self.note_write(Address::item(key, kind, b""));
         }
         let stamp = self.stamp();
         self.ledger.change(address(key, kind, &bits.name()), |item| {

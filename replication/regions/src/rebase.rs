@@ -144,12 +144,11 @@ impl RegionLedger {
         let yields = yields.contains(resync.from);
         self.progress.observe(resync.clock);
         self.progress.take_cut(resync.history.cut);
-        for (region, theirs) in resync.history.lineages.0.iter().filter(|(region, _)| **region != members.me)
-        {
-            let mut own = history.lineages.of(*region).clone();
+        for (region, theirs) in resync.history.lineages.iter().filter(|(region, _)| *region != members.me) {
+            let mut own = history.lineages.of(region).clone();
             let accepted = own.accepted();
             if own.confirmed != theirs.confirmed || yields {
-                forked = forked.with(*region);
+                forked = forked.with(region);
             }
             if yields {
                 own = theirs.clone();
@@ -158,12 +157,12 @@ impl RegionLedger {
             }
             // A pending writer has not had a resync with this cut yet.
             own.pending = match own.pending.or(theirs.pending) {
-                _ if *region == resync.from && own.confirmed == resync.writer => None,
-                _ if *region == resync.from && accepted == resync.writer => Some(accepted),
+                _ if region == resync.from && own.confirmed == resync.writer => None,
+                _ if region == resync.from && accepted == resync.writer => Some(accepted),
                 pending => pending.map(|_| WriterId::NOBODY),
             };
-            self.progress.set_position(*region, own.until(own.confirmed));
-            *self.writers_mut().lineage(*region) = own;
+            self.progress.set_position(region, own.until(own.confirmed));
+            *self.writers_mut().lineage(region) = own;
         }
         if yields {
             let (id, clock) = (self.progress.writer(), self.progress.clock());
@@ -279,6 +278,22 @@ impl Item {
 }
 
 impl Merge<'_> {
+    /// A clear takes all writes up to its cut, since all regions had them. That does not hold for those of a pending writer.
+    pub(crate) fn lift_above(&mut self, clear: &Item, item: &mut Item) {
+        let (ledger, me) = (&mut *self.write.ledger, self.write.me);
+        let (written, id) = (item.version.stamp, ledger.progress.writer());
+        let is_own = ledger.is_pending()
+            && item.is_written
+            && written.region() == me
+            && written > ledger.writer_start();
+        if is_own && item.version < clear.version {
+            let stamp = clear.version.stamp.next(me, WallMs(0)).plus(id.offset());
+            ledger.progress.observe(stamp);
+            let turns = if item.version.is_retimed() { item.version.turns } else { 0 };
+            Version { stamp, turns, reviver: Some(me) }.give_to(item, self.write.stamp());
+        }
+    }
+
     /// Merges two states if one removes a write that the other has lifted since. The removal holds. False: nothing has changed.
     pub(crate) fn undo_lift(&mut self, own: &mut Item, other: &Item) -> bool {
         let (winner, loser) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
@@ -397,6 +412,10 @@ impl Sieve<'_> {
             let is_void = match part {
                 Part::Range(_) => top_of(&item) < whole_time,
                 Part::Expiry => item.version.is_removed() && lives_there && !is_replaced,
+                // The same holds for an item with a time of its own.
+                Part::Item(Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
+                    theirs.items.contains_key(name) && self.of(item.version.stamp) != Presence::Missing
+                }
                 _ => item.version.is_removed() && lives_there && is_by_old_time(&item),
             };
             let is_new = !is_void

@@ -55,7 +55,7 @@ impl RegionLedger {
     }
 
     #[inline]
-    fn lacks(&self, me: Region, item: &Item) -> bool {
+    pub(crate) fn lacks(&self, me: Region, item: &Item) -> bool {
         !item.changes.iter().all(|(_, change)| self.progress.has(me, change))
     }
 
@@ -66,10 +66,8 @@ impl RegionLedger {
         let is_of_sender_alone = item.changes.only().is_some_and(|change| change.region() == from);
         let has_all = |own: Cow<'_, Item>| {
             // A greater change of the same region may be another writer's.
-            let is_new =
-                item.version > own.version || item.has_added_more_than(&own) || item.has_seen_more_than(&own);
             item.changes.iter().all(|(region, change)| change <= own.changes.of(region))
-                && !(is_new && self.progress.writers.is_some())
+                && !(item.has_news_for(&own) && self.progress.writers.is_some())
         };
         !is_of_sender_alone && self.record(address).is_some_and(has_all)
     }
@@ -92,7 +90,14 @@ impl RegionLedger {
                 news.push((address.get(), item));
             }
         }
-        let received = self.merge(values, members.me, &mut news, batch.cut, now);
+        let mut repeated = self.keys_behind_resyncs(members.me, batch.from, &news);
+        let mut received = self.merge(values, members.me, &mut news, batch.cut, now);
+        // Ranges are repeated as a new write, which would win against what their region has done since.
+        repeated.retain(|key| !self.has_ranges(key, values.kind(key).unwrap_or(Kind::Whole(0))));
+        if !repeated.is_empty() {
+            self.repeat_keys(&repeated, members.me);
+            received.has_written = true;
+        }
         if let Some(report) = &batch.report {
             if self.progress.writers.is_some() && self.take_writers_report(batch, report) {
                 return Ok(received);
@@ -226,7 +231,19 @@ impl Merge<'_> {
 
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
-        let mut own = self.write.ledger.state(address, self.write.values);
+        let own = self.write.ledger.state(address, self.write.values);
+        let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
+        let mut merged = self.merge_states(address, kind, own, other);
+        // What this region has added is no command, unless it has written a new value.
+        let last = merged.changes.greatest();
+        if is_whole && last > edited && last != merged.version.stamp && self.write.ledger.has_writers() {
+            merged.edited = Some(edited);
+        }
+        merged
+    }
+
+    #[inline]
+    fn merge_states(&mut self, address: Address<'_>, kind: Kind, mut own: Item, other: &Item) -> Item {
         if self.stays_removed(address, kind, &own, other) {
             own.merge(other);
             own.remove(self.write.ledger.cut(), None, self.write.stamp());
@@ -346,13 +363,20 @@ impl Merge<'_> {
                 .extend(all.filter(|own| self.write.ledger.record(*own).is_none()).map(OwnedAddress::new));
         }
         // Another region may have forgotten the items that such a clear spares, and loses them to it unless they follow (R24).
-        let is_late = clear.origin != Stamp::default()
-            || self.write.ledger.progress.has_pending_writer(clear.made_at().region());
+        let (progress, region) = (&self.write.ledger.progress, clear.made_at().region());
+        let position = progress.has_pending_writer(region).then(|| progress.positions().of(region));
         let mut items = Vec::with_capacity(addresses.len());
         for address in addresses.iter().map(OwnedAddress::get) {
             let mut item = self.write.ledger.state(address, self.write.values);
             self.revive_if_prolonged(key, kind, &mut item, clear);
+            self.lift_above(clear, &mut item);
             item.merge_version(clear);
+            if clear.expired.is_none() {
+                self.keep_marks_alone(address, kind, &mut item);
+            }
+            // No region has forgotten an item above a position here.
+            let is_late =
+                clear.origin != Stamp::default() || position.is_some_and(|own| item.version.stamp <= own);
             if is_late && item.is_live() {
                 item.repeat(self.write.stamp());
             }

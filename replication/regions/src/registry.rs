@@ -5,7 +5,7 @@
 //! | name | value |
 //! |---|---|
 //! | `region:self` | the id of the data set, this region's number, and its [`Phase`] |
-//! | `region:<number>` | the region's id, its name, and addresses of its nodes |
+//! | `region:<number>` | the region's id, its name, and addresses of its nodes. For this region no addresses, but maybe the word `writers` |
 //! | `region:<number>:paused` | `yes` |
 //! | `region:<number>:forgotten` | `yes`, or the id of the region that is meant while another takes its number |
 
@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 /// Of the names of all settings.
 pub const SETTING_PREFIX: &str = "region:";
 const SELF: &str = "region:self";
+const WRITERS: &str = "writers";
 const NAME_BYTES_MAX: usize = 32;
 
 /// A name, and its value or none.
@@ -194,6 +195,16 @@ impl Registry {
             true => (Phase::Behind, self.paused.with(self.me)),
             false => (Phase::Online, self.paused.without(self.me)),
         };
+    }
+    /// Whether the slots of all regions have writers (R34). That is stored as a word in the place of this region's own addresses.
+    #[doc(hidden)]
+    pub fn has_writers(&self) -> bool {
+        self.own().addresses.iter().any(|word| word == WRITERS)
+    }
+    /// See [`Registry::has_writers`]. It is for good.
+    #[doc(hidden)]
+    pub fn set_writers(&mut self) {
+        self.regions.entry(self.me).and_modify(|own| own.addresses = vec![WRITERS.into()]);
     }
     pub fn own(&self) -> &Member {
         &self.regions[&self.me]

@@ -75,7 +75,7 @@ impl SlotLedger {
 fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     let mut new = item.clone();
     (new.version.stamp, new.expired) = (renew(item.version.stamp), item.expired.map(&mut *renew));
-    new.origin = renew(item.origin);
+    (new.origin, new.edited) = (renew(item.origin), item.edited.map(&mut *renew));
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
     let mut renew_all = |totals: &mut Totals| {
         for (region, total) in totals.clone().iter() {

@@ -9,7 +9,7 @@ use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Item, Version};
 use crate::ledger::encode_expiry;
 use crate::lineage::{History, WriterId};
-use crate::send::without_patches;
+use crate::send::{SentRecords, without_patches};
 use crate::wire::{Damaged, In, Out, require, without_checksum};
 use crate::{Kind, Members, Positions, Received, Region, RegionLedger, RegionSet, Stamp, Values};
 use proto::WallMs;
@@ -54,11 +54,17 @@ pub enum ResyncRefusal {
 
 #[doc(hidden)]
 impl RegionLedger {
+    /// Whether [`RegionLedger::resync`] will read all keys of the slot.
+    pub fn needs_full_resync(&self, members: &Members, theirs: &Positions) -> bool {
+        let pending = theirs.standing.as_ref().and_then(|standing| standing.pending.as_ref());
+        pending.is_some_and(|pending| pending.needs_keys_of(&self.history(members)))
+    }
+
     /// For [`crate::Step::Resync`]. From now on the slot takes the batches of that writer alone, which must survive a failover before
-    /// the resync leaves. `keys` lists all keys of the slot.
+    /// the resync leaves. `keys`: all of the slot, if it [`RegionLedger::needs_full_resync`].
     pub fn resync(
         &mut self,
-        (values, keys): (&dyn Values, &dyn Fn() -> Vec<Vec<u8>>),
+        (values, keys): (&dyn Values, &[Vec<u8>]),
         members: &Members,
         to: Region,
         theirs: &Positions,
@@ -66,24 +72,26 @@ impl RegionLedger {
         let standing = theirs.standing.as_ref().expect("it has writers");
         let pending = standing.pending.as_ref().expect("its writer is pending");
         let mut history = self.history(members);
-        let is_full = !pending.history.covers(&history) || pending.lacks_keys || pending.yields;
+        let is_full = pending.needs_keys_of(&history);
         let shared = match history.lineages.of(to) {
             // The changes of a writer that was never confirmed may stand below the position.
             own if own.pending.is_some() => pending.history.cut,
             own => pending.history.lineages.of(to).reach_in(own).max(pending.history.cut),
         };
-        let mut records = Vec::new();
-        for (address, record) in self.all_records() {
+        // All records of such a key go along. One alone could meet an old retention of its time series, and be dropped.
+        let due = self.all_records().filter(|(_, record)| !is_full && record.changes.of(to) > shared);
+        let (due, mut records) = (BTreeSet::from_iter(due.map(|(address, _)| address.key)), Vec::new());
+        for (address, record) in self.all_records().take_while(|_| is_full || !due.is_empty()) {
             if is_full {
                 records.push((OwnedAddress::new(address), self.with_value(address, record, values)));
-            } else if record.changes.of(to) > shared {
+            } else if due.contains(address.key) {
                 let item = self.state_of(address, Some(without_patches(record)), values);
                 records.push((OwnedAddress::new(address), item));
             }
         }
         let mut accepting = history.lineages.of(to).clone();
         accepting.accept(pending.history.lineages.of(to));
-        history.lineages.0.insert(to, accepting.clone());
+        *history.lineages.entry(to) = accepting.clone();
         *self.writers_mut().lineage(to) = accepting;
         self.progress.withdraw_report(to);
         Resync {
@@ -93,7 +101,7 @@ impl RegionLedger {
             clock: self.progress.clock(),
             has_all: self.progress.has_all(members),
             records,
-            full: is_full.then(|| self.keys(values, &keys())),
+            full: is_full.then(|| self.keys(values, keys)),
             history,
         }
     }
@@ -142,13 +150,21 @@ impl RegionLedger {
         let has_dropped = self.progress.writers.as_ref().is_some_and(|own| !own.fully_synced.is_empty());
         let is_known = |(address, item): &(OwnedAddress, Item)| {
             let change = item.changes.of(me);
-            history.has_for_certain(&resync.history, change)
-                && self.record(address.get()).is_some_and(|own| own.changes.of(me) >= change && !has_dropped)
+            change == Stamp::default()
+                || history.has_for_certain(&resync.history, change)
+                    && self
+                        .record(address.get())
+                        .is_some_and(|own| own.changes.of(me) >= change && !has_dropped)
         };
         if own.reach_in(theirs) == theirs.until(theirs.confirmed) && resync.records.iter().all(is_known) {
             return Received::default();
         }
-        let mut records = Vec::from_iter(resync.records.iter().map(|(address, item)| (address.get(), item)));
+        // As in a batch, a record counts only if it may bring something (R7).
+        let news = resync
+            .records
+            .iter()
+            .filter(|(_, item)| item.changes.of(me) > history.cut || self.lacks(me, item));
+        let mut records = Vec::from_iter(news.map(|(address, item)| (address.get(), item)));
         self.progress.observe(resync.clock);
         self.lift_late_writes(history, resync, me);
         let received = self.merge(values, me, &mut records, resync.history.cut, now);
@@ -160,7 +176,7 @@ impl RegionLedger {
     pub(crate) fn all_records(&self) -> impl Iterator<Item = (Address<'_>, Cow<'_, Item>)> {
         let settled = self.records.settled().map(|(address, item)| (address, Cow::Borrowed(item)));
         let all = settled.chain(self.records.after(0).flat_map(|entry| entry.records()));
-        all.filter(|(address, _)| address.part != Part::Item(crate::additions::ADDITIONS))
+        all.filter(|(address, _)| !is_local(*address))
     }
 
     /// A record as it is, with the value that the keyspace holds for it.
@@ -199,13 +215,18 @@ impl RegionLedger {
         };
         let due = self.all_records().filter(|(_, record)| is_due(record));
         let keys = BTreeSet::from_iter(due.map(|(address, _)| address.key.to_vec()));
+        self.repeat_keys(&keys, me);
+    }
+
+    /// Makes the records of some keys changes of this region too.
+    pub(crate) fn repeat_keys(&mut self, keys: &BTreeSet<Vec<u8>>, me: Region) {
         if keys.is_empty() {
             return;
         }
         let stamp = self.progress.next_stamp(me, WallMs(0));
         // All records of such a key go along, in their order. A region that has forgotten a clear would lose the items behind it.
         let moved = self.records.after(0).flat_map(|entry| entry.records());
-        let moved = moved.filter(|(address, _)| keys.contains(address.key));
+        let moved = moved.filter(|(address, _)| keys.contains(address.key) && !is_local(*address));
         let mut patched = BTreeSet::new();
         for address in Vec::from_iter(moved.map(|(address, _)| OwnedAddress::new(address))) {
             let address = address.get();
@@ -233,6 +254,14 @@ impl Resync {
     }
     pub fn is_full(&self) -> bool {
         self.full.is_some()
+    }
+    /// The sender's clock.
+    pub fn newest(&self) -> Stamp {
+        self.clock
+    }
+    /// Its records, and its items without one.
+    pub fn sent(&self) -> [SentRecords<'_>; 2] {
+        [SentRecords(&self.records), SentRecords(self.full.as_ref().map_or(&[], |full| &full.idle))]
     }
 
     /// Appends the resync, and a CRC32C of it.
@@ -269,6 +298,11 @@ impl Resync {
         }
         Ok(Resync { from, writer, to, clock, has_all, history, records, full })
     }
+}
+
+/// No batch holds such a record (R32).
+fn is_local(address: Address<'_>) -> bool {
+    address.part == Part::Item(crate::additions::ADDITIONS)
 }
 
 fn write_records<'a>(records: &'a [(OwnedAddress, Item)], out: &mut Out<'a>) {

@@ -133,6 +133,29 @@ pub struct SentItem<'a> {
     pub is_counter: bool,
 }
 
+/// Records of a batch or a resync, for who checks them.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct SentRecords<'a>(pub(crate) &'a [(OwnedAddress, Item)]);
+
+impl<'a> SentRecords<'a> {
+    pub fn keys(self) -> impl Iterator<Item = &'a [u8]> {
+        self.0.iter().map(|(address, _)| address.get().key)
+    }
+    pub fn items(self) -> impl Iterator<Item = SentItem<'a>> {
+        self.0.iter().filter_map(|(address, item)| {
+            let Address { part: Part::Item(kind), name, .. } = address.get() else { return None };
+            Some(SentItem { kind, name, value: item.value.as_deref(), is_counter: item.counter.is_some() })
+        })
+    }
+    pub fn ranges(self) -> impl Iterator<Item = (Kind, Bits)> {
+        self.0.iter().filter_map(|(address, _)| {
+            let Address { part: Part::Range(number), name, .. } = address.get() else { return None };
+            Some((Kind::Whole(number), Bits::of_name(name)?))
+        })
+    }
+}
+
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Report {
     /// The positions that the receiver must have had before.
@@ -153,20 +176,18 @@ impl Batch {
     }
     /// The key of each record.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.records.iter().map(|(address, _)| address.get().key)
+        self.sent().keys()
     }
     pub fn items(&self) -> impl Iterator<Item = SentItem<'_>> {
-        self.records.iter().filter_map(|(address, item)| {
-            let Address { part: Part::Item(kind), name, .. } = address.get() else { return None };
-            Some(SentItem { kind, name, value: item.value.as_deref(), is_counter: item.counter.is_some() })
-        })
+        self.sent().items()
     }
     /// The ranges that it overwrites, with the kinds of their values.
     pub fn ranges(&self) -> impl Iterator<Item = (Kind, Bits)> {
-        self.records.iter().filter_map(|(address, _)| {
-            let Address { part: Part::Range(number), name, .. } = address.get() else { return None };
-            Some((Kind::Whole(number), Bits::of_name(name)?))
-        })
+        self.sent().ranges()
+    }
+    #[doc(hidden)]
+    pub fn sent(&self) -> SentRecords<'_> {
+        SentRecords(&self.records)
     }
     pub fn records(&self) -> usize {
         self.records.len()
@@ -225,6 +246,8 @@ impl RegionLedger {
         bytes_max: usize,
         into: &mut WrittenBatch,
     ) -> bool {
+        // Changes of a writer that may never be confirmed would reach a region that has no reason to send them on.
+        let detours = if detours.is_empty() { detours } else { detours.without_all(self.pending_regions()) };
         let origins = detours.union(members.lost).union(self.lapsed()).with(members.me);
         if !cursor.origins.contains_all(origins) {
             cursor.place = 0;
@@ -264,7 +287,7 @@ impl RegionLedger {
             let has_news = count > 0
                 || report.positions.iter().next().is_some()
                 || cursor.reported != said
-                || !report.lineages.0.is_empty();
+                || !report.lineages.is_empty();
             cursor.positions.join(&report.positions);
             (cursor.reported, cursor.parts, batch.report) = (said, 0, Some(report));
             if !has_news {
@@ -313,7 +336,7 @@ impl RegionLedger {
                 if cursor.confirmed.of(region) != confirmed && !is_pending
                     || is_pending && cursor.synced != writers.synced
                 {
-                    lineages.0.insert(region, self.lineage_now(region));
+                    *lineages.entry(region) = self.lineage_now(region);
                     cursor.confirmed.set(region, confirmed);
                     cursor.synced = writers.synced;
                 }

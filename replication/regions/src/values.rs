@@ -98,6 +98,12 @@ pub trait Values {
         None
     }
 
+    /// An item with no other bits than those that [`crate::Write::mark`] has set (R32). `None`: it is not of that sort.
+    #[doc(hidden)]
+    fn with_marks(&self, _kind: Kind, _value: &[u8], _marks: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
     /// A value with the expiry time of another (R21). `None` counts as 0.
     fn with_time_of(&self, _kind: Kind, _value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
         timed.to_vec()

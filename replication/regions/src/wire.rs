@@ -65,7 +65,7 @@ impl Batch {
             out.stamps(&report.positions);
             out.stamp(report.has_all);
             out.number(report.passed_on.to_bits());
-            if !report.lineages.0.is_empty() {
+            if !report.lineages.is_empty() {
                 report.lineages.write(&mut out);
             }
         }
@@ -303,7 +303,7 @@ impl<'a> Out<'a> {
     fn item(&mut self, item: &Item) {
         let Version { stamp, turns, reviver } = item.version;
         let has_changes = item.changes.only() != Some(stamp);
-        let has_writers = item.origin != Stamp::default() || item.has_writers();
+        let has_writers = item.origin != Stamp::default() || item.edited.is_some() || item.has_writers();
         let fields = [
             (has::WRITTEN, item.is_written),
             (has::VALUE, item.value.is_some()),
@@ -331,6 +331,10 @@ impl<'a> Out<'a> {
         }
         if has_writers {
             self.stamp(item.origin);
+            self.number(item.edited.is_some());
+            if let Some(edited) = item.edited {
+                self.stamp(edited);
+            }
         }
     }
 
@@ -470,6 +474,7 @@ impl<'a> In<'a> {
         }
         if has(has::WRITERS) {
             item.origin = self.stamp()?;
+            item.edited = self.flag()?.then(|| self.stamp()).transpose()?;
         }
         Ok(item)
     }

@@ -109,6 +109,12 @@ impl Write<'_> {
     /// Before an item is written. A new key removes the expiry time that its region has seen, and so none that another has set (R13).
     pub(crate) fn open(&mut self, key: &[u8], kind: Kind) {
         match self.values.kind(key) {
+            // The time of an evicted collection comes back with it.
+            None if matches!(kind, Kind::Collection(_))
+                && self.ledger.has_evicted_alive(key, kind, self.now) =>
+            {
+                self.recall(key)
+            }
             None => {
                 self.recall(key);
                 let (stamp, cut) = (self.stamp(), self.ledger.cut());
@@ -165,7 +171,12 @@ impl Write<'_> {
     pub(crate) fn note_removal(&mut self, address: Address<'_>, expired: Option<Stamp>) {
         debug_assert!(matches!(address.part, Part::Item(..)));
         let (stamp, cut) = (self.stamp(), self.ledger.cut());
-        self.ledger.change(address, |item| item.remove(cut, expired, stamp));
+        let is_mark = expired == Some(RECALL) && self.ledger.has_writers();
+        self.ledger.change(address, |item| {
+            let edited = is_mark.then(|| item.edited_at());
+            item.remove(cut, expired, stamp);
+            item.edited = edited;
+        });
     }
 
     /// What the keyspace is to show of a state that has its written value.

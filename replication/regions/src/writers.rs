@@ -6,12 +6,16 @@
 //! Invariant: a pending writer moves no position and reports nothing, so no cut moves.
 //! Invariant: a copy takes a batch only from a sender that has all which this copy has forgotten.
 
+use crate::address::Address;
+use crate::item::Item;
 use crate::lineage::{History, Lineage, Lineages, WriterId};
 use crate::region::ByRegion;
 use crate::send::Report;
 use crate::wire::{Damaged, In, Out};
 use crate::{Batch, Members, Positions, Region, RegionLedger, RegionSet, Stamp};
-use std::collections::BTreeMap;
+use proto::WallMs;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a slot knows of the writers of all regions.
 #[derive(Clone, Debug)]
@@ -42,11 +46,19 @@ pub(crate) struct Standing {
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Pending {
+    /// Empty once it is of no use to the region that asks.
     pub history: History,
     /// It has had a resync from the region that asks.
     pub is_synced: bool,
     pub lacks_keys: bool,
     pub yields: bool,
+}
+
+impl Pending {
+    /// Whether it needs a full resync from a copy with this history.
+    pub fn needs_keys_of(&self, sender: &History) -> bool {
+        !self.history.covers(sender) || self.lacks_keys || self.yields
+    }
 }
 
 /// What a connection does with a slot, by the positions that the receiver has named.
@@ -67,8 +79,7 @@ pub enum Step {
 
 #[doc(hidden)]
 impl RegionLedger {
-    /// A primary calls it before it first changes the slot or tells of it. No region may have lapsed. All connections ask for the
-    /// positions again.
+    /// A primary calls it before it first changes the slot or tells of it. All connections ask for the positions again.
     pub fn begin_writer(&mut self, me: Region, id: WriterId) {
         let clock = self.progress.clock();
         let mut writers = self.progress.writers.take().map_or_else(|| Writers::new(me), |own| *own);
@@ -85,9 +96,31 @@ impl RegionLedger {
         self.progress.begin(id);
     }
 
+    /// False: the slot follows the rules of release 0.3.0 (`older/`).
+    #[inline]
+    pub fn has_writers(&self) -> bool {
+        self.progress.writers.is_some()
+    }
     /// Whether the slot's writer still waits for a resync.
+    #[inline]
     pub fn is_pending(&self) -> bool {
         self.progress.is_pending()
+    }
+    /// Whether it needs no resync from this region.
+    #[inline]
+    pub fn is_synced_with(&self, region: Region) -> bool {
+        !self.is_pending() || self.progress.writers.as_ref().is_some_and(|own| own.synced.contains(region))
+    }
+
+    /// Puts the cut above the keys that are older than the region, before another region gets them. A copy that has lost them then
+    /// lacks something that is settled, and gets a full resync.
+    pub fn settle_older_keys(&mut self, me: Region) {
+        if self.cut() == Stamp::default() {
+            let least = Stamp::at(WallMs(0), me).closed();
+            self.progress.observe(least);
+            self.progress.take_cut(least);
+            self.writers_mut().lineage(me).advance(WriterId::default(), least);
+        }
     }
 
     /// The slot is to take the other region's data wherever the merge cannot decide. `id`: of the writer that it begins for this.
@@ -130,8 +163,10 @@ impl RegionLedger {
         writers
     }
 
-    pub(crate) fn is_synced_with(&self, region: Region) -> bool {
-        !self.is_pending() || self.progress.writers.as_ref().is_some_and(|own| own.synced.contains(region))
+    /// The changes of this process are above this stamp.
+    pub(crate) fn writer_start(&self) -> Stamp {
+        let lineage = self.progress.writers.as_ref().map(|writers| writers.lineages.of(writers.me));
+        lineage.map(|own| own.start_of(self.progress.writer())).unwrap_or_default()
     }
 
     /// The lineage of a region, with the changes that its writers have made since it was last changed.
@@ -171,7 +206,7 @@ impl RegionLedger {
             for ((_, writer), last) in totals.iter().filter(|((own, _), _)| *own == region) {
                 lineage.touch_total(*writer, *last);
             }
-            history.lineages.0.insert(region, lineage);
+            *history.lineages.entry(region) = lineage;
         }
         history
     }
@@ -179,11 +214,12 @@ impl RegionLedger {
     pub(crate) fn standing(&self, asker: Region) -> Option<Box<Standing>> {
         let writers = self.progress.writers.as_ref()?;
         let pending = self.is_pending().then(|| {
-            let known = writers.lineages.0.keys().copied();
-            let heard = self.progress.positions().iter().map(|(region, _)| region);
+            let heard: RegionSet = self.progress.positions().iter().map(|(region, _)| region).collect();
+            let (regions, is_synced) =
+                (writers.lineages.regions().union(heard).with(asker), writers.synced.contains(asker));
             Pending {
-                history: self.history_of(known.chain(heard).collect::<RegionSet>().with(asker)),
-                is_synced: writers.synced.contains(asker),
+                history: if is_synced { History::default() } else { self.history_of(regions) },
+                is_synced,
                 lacks_keys: writers.lacks_keys && !writers.fully_synced.contains(asker),
                 yields: writers.yields_to.contains(asker),
             }
@@ -213,6 +249,32 @@ impl RegionLedger {
         }
     }
 
+    /// The regions whose writers are pending, as far as this slot knows.
+    pub(crate) fn pending_regions(&self) -> RegionSet {
+        let lineages = self.progress.writers.iter().flat_map(|writers| writers.lineages.iter());
+        lineages.filter(|(_, lineage)| lineage.pending.is_some()).map(|(region, _)| region).collect()
+    }
+
+    /// The keys of which a batch passes on changes of a third region, whose pending writer has had its resync without them.
+    pub(crate) fn keys_behind_resyncs(
+        &self,
+        me: Region,
+        from: Region,
+        news: &[(Address<'_>, &Item)],
+    ) -> BTreeSet<Vec<u8>> {
+        let mut keys = BTreeSet::new();
+        for (address, item) in news {
+            for (region, change) in item.changes.iter().filter(|(region, _)| ![me, from].contains(region)) {
+                // Marks alone do not count: regions would answer each other's for ever.
+                let lacks = |own: Cow<'_, Item>| own.changes.of(region) < change && item.has_news_for(&own);
+                if self.progress.has_pending_writer(region) && self.record(*address).is_none_or(lacks) {
+                    keys.insert(address.key.to_vec());
+                }
+            }
+        }
+        keys
+    }
+
     /// Whether a batch is of the writer that this slot has sent its last resync, and follows the resync of its region.
     pub(crate) fn accepts(&self, batch: &Batch) -> bool {
         let lineage = self.progress.writers.as_ref().map(|writers| writers.lineages.of(batch.from));
@@ -221,18 +283,18 @@ impl RegionLedger {
 
     /// Takes what a report says of writers. True: its sender is pending, so that is all.
     pub(crate) fn take_writers_report(&mut self, batch: &Batch, report: &Report) -> bool {
-        for (region, theirs) in &report.lineages.0 {
-            let mut own = self.lineage_now(*region);
-            let is_pending = *region == batch.from && theirs.confirmed != batch.writer;
+        for (region, theirs) in report.lineages.iter() {
+            let mut own = self.lineage_now(region);
+            let is_pending = region == batch.from && theirs.confirmed != batch.writer;
             if is_pending {
                 own.join(theirs);
             } else {
                 own.follow(theirs);
             }
             if own.pending.is_none() {
-                self.progress.advance(*region, own.until(own.confirmed));
+                self.progress.advance(region, own.until(own.confirmed));
             }
-            *self.writers_mut().lineage(*region) = own;
+            *self.writers_mut().lineage(region) = own;
         }
         let is_pending = self
             .progress
@@ -264,10 +326,10 @@ impl Writers {
         self.me
     }
     pub fn lineage(&mut self, region: Region) -> &mut Lineage {
-        self.lineages.0.entry(region).or_default()
+        self.lineages.entry(region)
     }
     pub fn bytes(&self) -> usize {
-        size_of::<Writers>() + self.lineages.0.values().map(Lineage::bytes).sum::<usize>()
+        size_of::<Writers>() + self.lineages.iter().map(|(_, lineage)| lineage.bytes()).sum::<usize>()
     }
 
     pub fn write(&self, out: &mut Out<'_>) {

@@ -44,6 +44,15 @@ impl Client {
 
     /// Sends commands to one node, all at once. `None`: each may have been carried out or not.
     pub async fn pipeline(&mut self, node: IpAddr, commands: &[&[&str]]) -> Option<Vec<Value>> {
+        self.pipeline_bytes(node, commands).await
+    }
+
+    /// As [`Client::pipeline`], with words that need not be text.
+    pub(crate) async fn pipeline_bytes(
+        &mut self,
+        node: IpAddr,
+        commands: &[&[impl AsRef<[u8]>]],
+    ) -> Option<Vec<Value>> {
         let replies =
             tokio::time::timeout(PATIENCE, self.exchange(node, commands)).await.ok().and_then(Result::ok);
         if replies.is_none() {
@@ -52,7 +61,11 @@ impl Client {
         replies
     }
 
-    async fn exchange(&mut self, node: IpAddr, commands: &[&[&str]]) -> std::io::Result<Vec<Value>> {
+    async fn exchange(
+        &mut self,
+        node: IpAddr,
+        commands: &[&[impl AsRef<[u8]>]],
+    ) -> std::io::Result<Vec<Value>> {
         let stream = match self.links.entry(node) {
             Entry::Occupied(link) => link.into_mut(),
             Entry::Vacant(place) => place.insert(TcpStream::connect((node, PORT)).await?),

@@ -244,6 +244,11 @@ pub trait Host {
     fn stream_end(&self) -> u64 {
         0
     }
+    /// Whether writes wait for no other reason than that the node has yet to hear from other regions.
+    #[doc(hidden)]
+    fn awaits_only_regions(&self) -> bool {
+        false
+    }
     /// The next notifications are about this key.
     #[doc(hidden)]
     fn will_publish_about(&mut self, _key: &[u8]) {}

@@ -289,7 +289,11 @@ fn run_resolved(
     let may_write = spec.has(flag::WRITE | flag::MAY_REPLICATE) && !spec.has(flag::SCRIPT);
     let is_paused_for_all =
         context.status.is_paused_for_all && !spec.has(flag::FOR_ROUTER) && !opens_link(session, spec);
-    if (context.status.is_paused && may_write || is_paused_for_all) && !session.is_primary_link {
+    let is_awaited =
+        || session.is_region_link && spec.has(flag::IN_SEQUENCE) && context.host.awaits_only_regions();
+    if (context.status.is_paused && may_write && !is_awaited() || is_paused_for_all)
+        && !session.is_primary_link
+    {
         // What belongs to another node does not wait for this one.
         admission::route(context, session, &spec.slots(args).unwrap_or_default(), spec.command.flags)?;
         return Ok(Outcome::again_later());

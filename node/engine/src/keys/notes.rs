@@ -46,6 +46,8 @@ pub(crate) enum Note {
     Bits(Bits),
     /// The new value of a sketch has these registers raised, and is the old one otherwise.
     Raised(Range<usize>),
+    /// The item has these bits set, and is the old one otherwise.
+    Marked(Range<usize>, Range<usize>),
     List(ListEdit),
     /// The document was this one. What differs from it has changed.
     Document(Json),

@@ -91,11 +91,6 @@ impl Keys<'_> {
         true
     }
 
-    /// Whether a collection may have elements that only other regions have. The removal of all that it has here is then not that of its key.
-    pub(crate) fn may_be_partial(&self, key: &[u8], kind: Kind) -> bool {
-        self.with_ledger(key, |own, _| own.ledger.is_recalling(key, kind_of(kind))) == Some(true)
-    }
-
     /// A key that is not here was to be deleted. Other regions may have it.
     #[inline]
     pub(crate) fn note_missing(&mut self, key: &[u8]) {

@@ -1,11 +1,11 @@
-//! REGION LOAD: the keys of a slot and its ledger, for a region that has joined or has lost that slot.
+//! REGION LOAD: the keys of a slot and its ledger, for a region that has joined, or has lost that slot before it had writers.
 //!
 //! Invariant: a slot is filled by one connection, from BEGIN on. It serves once the last piece of its ledger has come.
 
 use super::losses::{Before, Stage};
 use super::receive::{BASE, Way, addressed, as_replayed, take_batch};
 use super::record::conclude;
-use super::{DB, Regions, piece};
+use super::{DB, Regions, piece, resync};
 use crate::Error;
 use crate::execute::command_context::{Cx, Replay, Waiting};
 use crate::keys::Keys;
@@ -29,12 +29,15 @@ pub const LOAD: Command = Command {
     ..BASE
 };
 
-/// The step is BEGIN with the keys that the sender has evicted, a PING with a piece, or a command that makes a key. ADOPT goes the other way: see [`adopt`].
+/// The step is BEGIN with the keys that the sender has evicted, a PING with a piece, or a command that makes a key. For RESYNC see `resync.rs`,
+/// and for ADOPT [`adopt`].
 fn load(cx: &mut Cx) -> Result<(), Error> {
     let (regions, slot) = addressed(cx)?;
     let (connection, step) = (cx.int(4)? as u64, &cx.args[5..]);
-    if let [b"ADOPT", batch @ ..] = step {
-        return adopt(cx, regions, slot, batch.first().copied());
+    match step {
+        [b"RESYNC", ..] => return resync::receive(cx, regions, slot),
+        [b"ADOPT", batch @ ..] => return adopt(cx, regions, slot, batch.first().copied()),
+        _ => {}
     }
     let is_begin = step[0].eq_ignore_ascii_case(b"BEGIN");
     let is_wanted =
@@ -86,7 +89,7 @@ fn adopt(cx: &mut Cx, regions: &Regions, slot: Slot, batch: Option<&[u8]>) -> Re
 }
 
 fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) -> Result<(), Error> {
-    let (members, mut cell) = (regions.members(), regions.cell_to_use(slot));
+    let (members, mut cell) = (regions.members(), regions.cell_to_fill(slot));
     cell.take_piece(piece)?;
     regions.recalls.note_lacking();
     piece::push(&mut keys.unit, piece);
@@ -98,6 +101,7 @@ fn take_piece(keys: &mut Keys<'_>, regions: &Regions, slot: Slot, piece: &[u8]) 
     drop(cell);
     kept.retain(|key| keys.stored(key).is_some());
     let (mut cell, before) = (regions.cell(slot), regions.losses.end(slot).and_then(|loss| loss.before));
+    regions.begin_writer_if_due(slot, &mut cell);
     let (before, (own, tenure)) = (before.unwrap_or_default(), cell.open());
     for key in &kept {
         own.ledger.note_kept(key);

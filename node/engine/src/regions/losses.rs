@@ -1,4 +1,5 @@
 //! The slots of this node that have lost data or have lapsed, on their way to being filled again (R28 of the crate `regions`).
+//! Slots with writers never get here, so it is empty unless a node of some region runs release 0.3.0.
 //!
 //! It is not stored. After a restart the positions of the other regions show the same losses again.
 

@@ -2,7 +2,7 @@
 //!
 //! A command says what it changes (`notes.rs`), and when it ends that goes into the ledgers of its slots (`record.rs`). The node takes
 //! batches from the ledgers (`send.rs`), and another region's node carries them out as a command (`receive.rs`). `types/` says what the
-//! items of each type are.
+//! items of each type are. A new primary of a slot first gets from each region what it may have lost (`writers.rs`, `resync.rs`).
 //!
 //! Invariant: a ledger changes only while its slot is locked, and its piece is in the same unit as the change of the keys.
 //! Invariant: a command that says nothing of its items counts as having replaced the whole value. That is coarse, and never wrong.
@@ -22,6 +22,8 @@ mod prefetch;
 mod recall;
 mod receive;
 mod record;
+#[doc(hidden)]
+pub mod resync;
 pub mod send;
 mod slot_set;
 mod state;
@@ -32,6 +34,8 @@ mod tests;
 pub(crate) mod trail;
 mod types;
 mod values;
+#[doc(hidden)]
+pub mod writers;
 
 #[doc(hidden)]
 pub use abroad::{home_of, is_abroad};

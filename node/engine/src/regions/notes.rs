@@ -187,11 +187,10 @@ impl Keys<'_> {
             let low = indexes.last().map_or(low, |last: &u64| low.max(last + 1));
             indexes.extend(own.range(low, high).map(|(index, _)| index));
         }
-        // The removal of all is that of the key, unless other regions may have more.
-        if (indexes.len() as u64) < own.count() {
-            self.note_indexes(key, indexes);
-        } else if self.may_be_partial(key, storage::Kind::Array) {
-            self.note_indexes(key, indexes);
+        let is_emptied = indexes.len() as u64 == own.count();
+        // Also if none is left: other regions may have elements outside the bounds.
+        self.note_indexes(key, indexes);
+        if is_emptied {
             self.note_inserted(key);
         }
         Ok(())
@@ -212,7 +211,11 @@ impl Keys<'_> {
             let name = self.effects.notes.keep(&name);
             self.effects.notes.add(key, Note::Adds(name, (count > 0).then(|| count.to_string().into())));
         }
-        self.note_written(key, changed.written);
+        self.note_written(key, changed.settings);
+        for (name, bits) in changed.pieces {
+            let (name, bits) = (self.effects.notes.keep(&name), self.effects.notes.keep(&bits));
+            self.effects.notes.add(key, Note::Marked(name, bits));
+        }
     }
 
     /// A part of this document is about to change.

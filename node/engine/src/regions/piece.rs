@@ -63,7 +63,7 @@ impl Regions {
             }
             (NO_LEDGERS, _) => drop(self.replace_ledgers(None)),
             (slot, _) => {
-                self.cell_to_use(Slot::new(slot).ok_or(DAMAGED)?).take_piece(piece)?;
+                self.cell_to_fill(Slot::new(slot).ok_or(DAMAGED)?).take_piece(piece)?;
                 self.recalls.note_lacking();
             }
         }
@@ -99,6 +99,13 @@ impl Cell {
 
 pub(super) fn push(unit: &mut Unit, piece: &[u8]) {
     piece::push(unit, DB, piece);
+}
+
+/// Gives the other copies of a slot its whole ledger.
+pub(super) fn push_all(unit: &mut Unit, slot: Slot, own: &SlotLedger) {
+    for piece in own.pieces(&head(slot.number())) {
+        push(unit, &piece);
+    }
 }
 
 /// Removes the ledger of a locked slot, if it has one.

@@ -12,7 +12,7 @@ use crate::keys::Keys;
 use crate::keys::size_limit::SizeLimit;
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, flag, key};
 use proto::{Slot, WallMs};
-use regions::{Batch, Refusal, RegionSet, SlotLedger, Stamp};
+use regions::{Batch, Refusal, Region, RegionSet, SentRecords, SlotLedger, Stamp};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,7 +24,7 @@ pub(super) const DAMAGED: Error = Error::text("ERR The batch is damaged, or is o
 /// The default of `proto-max-bulk-len`. A lower one is for this region's clients alone.
 const USUAL_BULK_BYTES: usize = 512 << 20;
 /// Of a batch: a choice, for small records, which take longest.
-const BYTES_PER_ELEMENT: usize = 32;
+pub(super) const BYTES_PER_ELEMENT: usize = 32;
 
 /// What REGION APPLY and REGION LOAD share. Their key stands for its slot, all of which they may change.
 pub(super) const BASE: Command = Command {
@@ -125,18 +125,16 @@ pub(super) fn take_batch(
     way: Way,
 ) -> Result<(), Error> {
     cx.keys.size_limit.check(bytes.len() / BYTES_PER_ELEMENT)?;
-    let batch = Batch::decode(bytes).ok().filter(|batch| is_valid(batch, slot, cx)).ok_or(DAMAGED)?;
-    check_clock(regions, slot, &batch, cx)?;
-    if batch.items().any(|item| item.kind == kind_of(storage::Kind::Series)) {
-        crate::commands::series::admit(cx.keys)?;
-    }
+    let batch = Batch::decode(bytes).ok().filter(|batch| is_valid(batch.sent(), slot, cx)).ok_or(DAMAGED)?;
+    check_clock(regions, slot, (batch.sender(), batch.newest()), cx)?;
+    admit_series(cx.keys, batch.sent())?;
     let graphs = graph::arrivals(cx.keys, regions, slot, &batch)?;
     as_replayed(cx.keys, |keys| {
         check_ranges(keys, &batch)?;
-        bring_values(keys, &batch)?;
+        bring_values(keys, || batch.keys())?;
         let limit = std::mem::replace(&mut keys.size_limit, SizeLimit::NONE);
         let of_command = keys.lend_places();
-        keys.take_places(Places::in_one_slot(&keys.engine.keyspace, slot, keys_of(&batch)));
+        keys.take_places(Places::in_one_slot(&keys.engine.keyspace, slot, keys_of(batch.sent())));
         let merged = merge(keys, regions, slot, (&batch, way), graphs);
         // A place knows its key by its address, so none may outlive the batch.
         keys.set_places(of_command);
@@ -150,29 +148,39 @@ pub(super) fn take_batch(
     Ok(())
 }
 
-/// The records of a key mostly follow each other. Then it comes once.
-fn keys_of(batch: &Batch) -> impl Iterator<Item = &[u8]> {
-    let mut last = None;
-    batch.keys().filter(move |key| last.replace(*key) != Some(*key))
+pub(super) fn admit_series(keys: &Keys<'_>, records: SentRecords<'_>) -> Result<(), Error> {
+    let has_series = records.items().any(|item| item.kind == kind_of(storage::Kind::Series));
+    if has_series { crate::commands::series::admit(keys) } else { Ok(()) }
 }
 
-fn is_valid(batch: &Batch, slot: Slot, cx: &Cx) -> bool {
+/// The records of a key mostly follow each other. Then it comes once.
+pub(super) fn keys_of(records: SentRecords<'_>) -> impl Iterator<Item = &[u8]> {
+    let mut last = None;
+    records.keys().filter(move |key| last.replace(*key) != Some(*key))
+}
+
+pub(super) fn is_valid(records: SentRecords<'_>, slot: Slot, cx: &Cx) -> bool {
     let is_string = |kind| kind == kind_of(storage::Kind::Str);
-    keys_of(batch).all(|key| Slot::of_key(key) == slot)
-        && batch.ranges().all(|(kind, bits)| {
+    keys_of(records).all(|key| Slot::of_key(key) == slot)
+        && records.ranges().all(|(kind, bits)| {
             is_string(kind) && bits.bytes().end <= cx.settings.proto_max_bulk_len.max(USUAL_BULK_BYTES)
         })
-        && batch
+        && records
             .items()
             .all(|item| rule_of_kind(item.kind).is_some_and(|rule| rule.is_valid(&item, cx.settings)))
 }
 
 /// Writes from the future would win against all that is written here until then, so they wait. A slot whose own stamps are there already
 /// takes them.
-fn check_clock(regions: &Regions, slot: Slot, batch: &Batch, cx: &Cx) -> Result<(), Error> {
-    let newest_ms = batch.newest().time().0;
+pub(super) fn check_clock(
+    regions: &Regions,
+    slot: Slot,
+    (sender, newest): (Region, Stamp),
+    cx: &Cx,
+) -> Result<(), Error> {
+    let newest_ms = newest.time().0;
     let ahead_ms = (newest_ms - cx.keys.now_ms).max(0);
-    regions.ahead_ms[usize::from(batch.sender().number())].store(ahead_ms, Relaxed);
+    regions.ahead_ms[usize::from(sender.number())].store(ahead_ms, Relaxed);
     let is_far = |of_ms: i64| (newest_ms - of_ms).max(0) as u64 > cx.settings.region_clock_max_ms;
     let slot_ms = || regions.cell(slot).ledger.as_ref().map_or(0, |own| own.ledger.clock_time().0);
     match is_far(cx.keys.now_ms) && is_far(slot_ms()) {
@@ -193,14 +201,17 @@ fn check_ranges(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
 }
 
 /// Has the values of all keys in memory, so that the merge cannot fail.
-fn bring_values(keys: &mut Keys<'_>, batch: &Batch) -> Result<(), Error> {
+pub(super) fn bring_values<'k, Names: Iterator<Item = &'k [u8]>>(
+    keys: &mut Keys<'_>,
+    names: impl Fn() -> Names,
+) -> Result<(), Error> {
     if keys.engine.keyspace.tier().is_none() {
         return Ok(());
     }
     // All that are on flash are asked for at once.
-    batch.keys().map(|key| keys.peek_value(key).map(drop)).fold(Ok(()), Result::and)?;
+    names().map(|key| keys.peek_value(key).map(drop)).fold(Ok(()), Result::and)?;
     let gives_up = keys.set_gives_up(false);
-    let warmed = batch.keys().try_for_each(|key| keys.write(key).map(drop));
+    let warmed = names().try_for_each(|key| keys.write(key).map(drop));
     keys.set_gives_up(gives_up);
     warmed
 }
@@ -226,7 +237,7 @@ fn merge(
         let SlotLedger { ledger, extras, .. } = own;
         let mut target = Target(RefCell::new(Change::new(keys, extras)));
         target.0.get_mut().graphs = graphs;
-        keys_of(batch).for_each(|key| target.0.get_mut().open_list(key));
+        keys_of(batch.sent()).for_each(|key| target.0.get_mut().open_list(key));
         let received = match way {
             Way::Received => ledger.receive(&mut target, &members, batch, now),
             Way::HandedIn => Ok(ledger.adopt(&mut target, members.me, batch, tenure, now)),
@@ -261,7 +272,7 @@ fn merge(
     Ok(())
 }
 
-fn refused(refusal: Refusal) -> Error {
+pub(super) fn refused(refusal: Refusal) -> Error {
     Error::text(match refusal {
         Refusal::Unknown | Refusal::Lost => "ERR This region takes nothing from the sender",
         Refusal::Gap => "TRYAGAIN A batch before this one has not arrived",

@@ -195,9 +195,9 @@ pub(super) fn conclude(
     unit: &mut Unit,
     piece: Option<&mut Vec<u8>>,
 ) {
-    let own_change = own.ledger.last_own_change();
+    let (own_change, was_pending) = (own.ledger.last_own_change(), own.ledger.is_pending());
     own.ledger.renew_cut(members);
-    if own.ledger.last_own_change() > own_change {
+    if own.ledger.last_own_change() > own_change || own.ledger.is_pending() != was_pending {
         regions.mark_written(slot, members.others);
     }
     match piece.filter(|_| own.has_changes()) {
@@ -377,6 +377,9 @@ impl<'a> Recorder<'a> {
                 (&noted.note, after.map(|entry| entry.value()))
             {
                 self.write().set_bits(key, kind, *bits, &string[bits.bytes()]);
+            }
+            if let Note::Marked(name, bits) = &noted.note {
+                self.write().mark(key, kind, &bytes[name.clone()], &bytes[bits.clone()]);
             }
             if let Note::Local(name, value) = &noted.note {
                 self.extras.hidden.set(key, &bytes[name.clone()], value.as_deref());

@@ -31,11 +31,16 @@ pub struct Progress {
     doublings: u32,
     /// The receiver, if it notices by itself that it has lapsed. An older release does so by the first batch.
     receiver: Option<Region>,
+    /// With writers the positions hold for this generation of the ledger alone.
+    generation: Option<u64>,
 }
 
 impl Progress {
     pub fn new(positions: Positions) -> Progress {
-        Progress { positions, cursor: None, doublings: 0, receiver: None }
+        Progress { positions, cursor: None, doublings: 0, receiver: None, generation: None }
+    }
+    pub(super) fn with_writers(positions: Positions, generation: u64) -> Progress {
+        Progress { generation: Some(generation), ..Progress::new(positions) }
     }
 
     /// Looks whether the receiver has changes of this region that the slot has lost, or has let it lapse. The slot need not be locked.
@@ -47,6 +52,9 @@ impl Progress {
         let (mut has_lapsed, mut has_lost) = (false, false);
         if !is_unfilled && (position > Stamp::default() || !lapsed.is_empty()) {
             let mut cell = regions.cell_to_use(slot);
+            if cell.has_writer {
+                return;
+            }
             let (own, tenure) = cell.tenure();
             has_lapsed = own.ledger.needs_refill(&members, receiver, &self.positions);
             has_lost = (tenure.has_lost(members.me, &self.positions)
@@ -88,7 +96,8 @@ impl Progress {
 /// Why a slot sends nothing.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Hindrance {
-    /// The receiver has changes of this region that the slot has lost, or has lapsed since it has named its positions.
+    /// The receiver's positions hold no more: the slot has a new writer, or has had a full resync. Before slots have writers: the receiver
+    /// has changes of this region that the slot has lost, or has lapsed.
     Behind,
     /// The value of this key cannot be read from flash.
     Unreadable(Vec<u8>),
@@ -128,6 +137,9 @@ pub fn write_batch(
         return Ok(false);
     }
     let generation = cell.generation;
+    if progress.generation.map_or(cell.has_writer, |own| own != generation) {
+        return Err(Hindrance::Behind);
+    }
     progress.cursor.take_if(|(_, of)| *of != generation);
     let is_written = progress
         .cursor
@@ -138,7 +150,8 @@ pub fn write_batch(
         tenure.claim(&own.ledger);
         return Ok(true);
     }
-    if progress.cursor.is_none() && tenure.has_lost(members.me, &progress.positions)
+    let is_first = progress.cursor.is_none() && progress.generation.is_none();
+    if is_first && tenure.has_lost(members.me, &progress.positions)
         || progress.receiver.is_some_and(|receiver| own.ledger.awaits_refill(receiver, &progress.positions))
     {
         return Err(Hindrance::Behind);
@@ -146,7 +159,7 @@ pub fn write_batch(
     let (cursor, _) =
         progress.cursor.get_or_insert_with(|| (Cursor::new(progress.positions.clone(), link), generation));
     let keyspace = &*engine.keyspace;
-    let source = Source::new(keyspace, guard, &own.extras, link);
+    let source = Source::new(keyspace, guard, &own.extras, Some(link));
     let bytes_max = keyspace.scale().of(BATCH_BYTES) << progress.doublings;
     let has_news = own.ledger.write_batch(&source, &members, cursor, detours, bytes_max, batch);
     let grows = !batch.is_last() && GROWING.into_iter().any(|kind| batch.has_items_of(kind_of(kind)));
@@ -172,7 +185,7 @@ pub fn hand_in(
         return Ok(Vec::new());
     }
     let (own, tenure) = cell.tenure();
-    let source = Source::new(&engine.keyspace, guard, &own.extras, link);
+    let source = Source::new(&engine.keyspace, guard, &own.extras, Some(link));
     let bytes_max = engine.keyspace.scale().of(BATCH_BYTES);
     let me = regions.members().me;
     let keys = if own.ledger.has_let_lapse(me) { all_keys(guard) } else { Vec::new() };
@@ -217,12 +230,18 @@ pub fn tidy_with(engine: &Engine, regions: &Regions, guard: &SlotGuard<'_>, chor
     {
         let mut new = SlotLedger::clone(own);
         new.restamp(members.me, chores.now, limit);
-        new.pieces(&piece::head(slot.number())).iter().for_each(|piece| piece::push(&mut unit, piece));
+        piece::push_all(&mut unit, slot, &new);
         cell.replace(Some(Arc::new(new)));
+        regions.begin_writer_if_due(slot, &mut cell);
         regions.mark_written(slot, members.others);
     }
     let has_keys = !members.others.is_empty() && !guard.db(DB).is_empty();
-    let has_chores = |own: &Arc<SlotLedger>| own.ledger.unsettled() > 0 || own.ledger.has_settled_counters();
+    let has_chores = |own: &Arc<SlotLedger>| {
+        let ledger = &own.ledger;
+        let is_confirmed =
+            ledger.is_pending() && members.others.iter().all(|other| ledger.is_synced_with(other));
+        ledger.unsettled() > 0 || ledger.has_settled_counters() || is_confirmed
+    };
     let lapses =
         cell.ledger.as_ref().is_some_and(|own| own.ledger.is_to_lapse(&members, chores.away, chores.is_full));
     let recalls = chores.recall_parts > 0

@@ -5,6 +5,7 @@ use super::losses::{Losses, Stage};
 use super::prefetch::Hints;
 use super::recall::Recalls;
 use super::slot_set::{Marks, SlotSet};
+use super::writers::Writers;
 use proto::lock;
 use proto::{Slot, WallMs};
 use regions::{
@@ -34,6 +35,7 @@ pub struct Regions {
     pub is_behind: AtomicBool,
     #[doc(hidden)]
     pub losses: Losses,
+    pub(super) writers: Writers,
     #[doc(hidden)]
     pub takeovers: super::takeover::Takeovers,
     /// With a lower `maxmemory` another region would keep a key for longer than this node does. 0: that is not known yet, so it may.
@@ -86,12 +88,14 @@ pub(super) struct Cell {
     pub ledger: Option<Arc<SlotLedger>>,
     /// `None`: it begins when the ledger is next used by a primary.
     pub tenure: Option<Tenure>,
-    /// Counts the pieces that it has taken. A cursor holds for as long as this stays.
+    /// Counts its pieces, writers and full resyncs. A cursor holds for as long as this stays.
     pub generation: u64,
     /// The connection that fills it.
     pub filler: u64,
     /// A stream was written in it, so readers may wait for its cut.
     pub has_streams: bool,
+    /// This process has begun a writer with the present ledger.
+    pub has_writer: bool,
     pub last_set: LastSet,
 }
 
@@ -111,7 +115,7 @@ impl Cell {
     }
     pub fn replace(&mut self, ledger: Option<Arc<SlotLedger>>) -> Option<Arc<SlotLedger>> {
         self.last_set.clear();
-        (self.tenure, self.generation) = (None, self.generation + 1);
+        (self.tenure, self.generation, self.has_writer) = (None, self.generation + 1, false);
         std::mem::replace(&mut self.ledger, ledger)
     }
     pub fn is_filled(&self) -> bool {
@@ -141,6 +145,7 @@ const ON: u64 = 1 << 40;
 const FILLING: u64 = 1 << 41;
 const TAKES_NO_WRITES: u64 = 1 << 42;
 const TAKES_NO_BATCHES: u64 = 1 << 43;
+const WRITERS: u64 = 1 << 44;
 
 /// Returns whether one of the marks is new.
 fn mark(by_region: &[Marks], slot: Slot, regions: RegionSet) -> bool {
@@ -163,13 +168,15 @@ impl Regions {
                 Phase::Leaving => TAKES_NO_WRITES,
                 Phase::Joining | Phase::Behind => TAKES_NO_WRITES | TAKES_NO_BATCHES,
             };
-            ON | phase | u64::from(me.number()) << 32 | lost << 16 | others
+            let writers = if registry.has_writers() { WRITERS } else { 0 };
+            ON | phase | writers | u64::from(me.number()) << 32 | lost << 16 | others
         });
         let mut current = lock(&self.registry);
         self.id.store(registry.as_ref().map_or(0, |registry| registry.own().id), Relaxed);
         if self.members.swap(bits, Relaxed) != bits && bits != 0 {
             self.mark_all_untidy();
         }
+        self.writers.keep_only(registry.as_ref().map(|own| own.members().others).unwrap_or_default());
         if bits == 0 || bits & TAKES_NO_BATCHES != 0 {
             self.is_behind.store(false, Relaxed);
             self.losses.retain(|_, _| false);
@@ -187,6 +194,12 @@ impl Regions {
         self.members.load(Relaxed) & (FILLING | TAKES_NO_WRITES) != 0
             || self.losses.has_closed()
             || self.is_ledger_full.load(Relaxed)
+    }
+    /// See [`Registry::has_writers`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_writers(&self) -> bool {
+        self.members.load(Relaxed) & WRITERS != 0
     }
     pub(super) fn takes_batches(&self) -> bool {
         self.members.load(Relaxed) & TAKES_NO_BATCHES == 0
@@ -238,8 +251,18 @@ impl Regions {
     pub(super) fn cell_if_free(&self, slot: Slot) -> Option<MutexGuard<'_, Cell>> {
         self.line(slot).cell.try_lock().ok()
     }
-    /// As [`Regions::cell`], for who may give the slot a ledger.
+    /// As [`Regions::cell`], for the slot's primary, which may change it or tell of it.
+    #[inline]
     pub(super) fn cell_to_use(&self, slot: Slot) -> MutexGuard<'_, Cell> {
+        let mut cell = self.cell_to_fill(slot);
+        if !cell.has_writer {
+            self.begin_writer_if_due(slot, &mut cell);
+        }
+        cell
+    }
+    /// As [`Regions::cell`], for who may give the slot the ledger of another copy.
+    #[inline]
+    pub(super) fn cell_to_fill(&self, slot: Slot) -> MutexGuard<'_, Cell> {
         if !self.has_ledgers() {
             self.has_ledgers.store(true, Relaxed);
         }
@@ -292,7 +315,8 @@ impl Regions {
     }
     /// What a slot tells a new connection of a region. `None`: it is not filled yet.
     pub fn positions(&self, slot: Slot, sender: Region) -> Option<Positions> {
-        let positions = || self.cell(slot).ledger.as_ref().map(|own| own.ledger.positions(sender));
+        let cell = || if self.has_writers() { self.cell_to_use(slot) } else { self.cell(slot) };
+        let positions = || cell().ledger.as_ref().map(|own| own.ledger.positions(sender));
         (!self.is_unfilled(slot)).then(|| positions().unwrap_or_default())
     }
     /// The keys that may differ from those of another region: by their changes, or since only this one has evicted them.

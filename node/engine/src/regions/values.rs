@@ -2,7 +2,7 @@
 
 use super::DB;
 use super::types::json::Reader;
-use super::types::{Change, Item, kind_of, rule_of, rule_of_kind};
+use super::types::{Change, Item, graph, kind_of, rule_of, rule_of_kind};
 use crate::execute::locks::Place;
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
@@ -28,8 +28,8 @@ pub(super) struct Source<'a> {
     pub keyspace: &'a Keyspace,
     pub guard: &'a SlotGuard<'a>,
     pub extras: &'a Extras,
-    /// The number of the connection.
-    pub link: u64,
+    /// The number of the connection. `None`: it is for a resync.
+    pub link: Option<u64>,
     /// A key whose value could not be read from flash.
     pub unreadable: Cell<Option<Vec<u8>>>,
     /// The last value that was read from there: the items of a collection follow each other.
@@ -42,7 +42,7 @@ impl<'a> Source<'a> {
         keyspace: &'a Keyspace,
         guard: &'a SlotGuard<'a>,
         extras: &'a Extras,
-        link: u64,
+        link: Option<u64>,
     ) -> Source<'a> {
         let (unreadable, fetched, reader) = Default::default();
         Source { keyspace, guard, extras, link, unreadable, fetched, reader }
@@ -75,7 +75,10 @@ impl Values for Source<'_> {
     fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
         self.with_value(key, |entry| {
             if entry.kind() == storage::Kind::PropertyGraph {
-                return super::types::graph::to_send(entry.value(), key, self.link, self.keyspace.scale());
+                return match self.link {
+                    Some(link) => graph::to_send(entry.value(), key, link, self.keyspace.scale()),
+                    None => Some(graph::whole(entry.value())),
+                };
             }
             let item = Item { key, name, extras: self.extras };
             rule_of(entry.kind()).get_next(entry.value(), &item, &mut self.reader.borrow_mut())
@@ -120,8 +123,11 @@ impl Values for Target<'_, '_> {
         self.0.borrow_mut().keys.stored(key).map(|entry| kind_of(entry.kind()))
     }
     fn get(&self, key: &[u8], name: &[u8]) -> Option<Vec<u8>> {
-        let Change { keys, extras, reader, .. } = &mut *self.0.borrow_mut();
+        let Change { keys, extras, reader, is_resync, .. } = &mut *self.0.borrow_mut();
         let entry = keys.stored(key)?;
+        if *is_resync && entry.kind() == storage::Kind::PropertyGraph {
+            return Some(graph::whole(entry.value()));
+        }
         rule_of(entry.kind()).get_next(entry.value(), &Item { key, name, extras }, reader)
     }
     fn names(&self, key: &[u8]) -> Vec<Vec<u8>> {
@@ -134,9 +140,12 @@ impl Values for Target<'_, '_> {
     }
 
     fn begin_merge(&mut self, key: &[u8]) {
-        let Change { keys, before, .. } = self.0.get_mut();
-        let at = keys.place(key);
-        keys.set_only_place(Place::new(key, KeyAhead { slot: at.slot, hash: at.hash }));
+        let Change { keys, before, is_resync, .. } = self.0.get_mut();
+        // A place knows its key by its address, and the keys of a resync do not stay where they are.
+        if !*is_resync {
+            let at = keys.place(key);
+            keys.set_only_place(Place::new(key, KeyAhead { slot: at.slot, hash: at.hash }));
+        }
         keys.note_last_value(key);
         *before = keys.has_event_listeners().then(|| (keys.event_count(), keys.stored(key).is_some()));
     }
@@ -216,6 +225,9 @@ impl Values for Target<'_, '_> {
     }
     fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
         rule_of_kind(kind)?.union(later, earlier, self.0.borrow().keys.settings)
+    }
+    fn with_marks(&self, kind: Kind, value: &[u8], marks: &[u8]) -> Option<Vec<u8>> {
+        rule_of_kind(kind)?.with_marks(value, marks)
     }
     fn with_only(&self, kind: Kind, value: &[u8], additions: &[&[u8]]) -> Option<Vec<u8>> {
         rule_of_kind(kind)?.with_only(value, additions, self.0.borrow().keys.settings)

@@ -62,6 +62,9 @@ fn log_change(before: Option<&Registry>, after: Option<&Registry>) {
         ),
         phase => tracing::info!("Region {name} is {}", phase.name()),
     }
+    if after.has_writers() && before.is_some_and(|before| !before.has_writers()) {
+        tracing::info!("All regions have feature level 10. Nodes of older releases are refused from now on");
+    }
     let (known, others) =
         (before.map(|before| before.members().others).unwrap_or_default(), after.members().others);
     for region in others.iter().filter(|region| !known.contains(*region)) {

@@ -81,7 +81,7 @@ function role(one, error) {
 
 // The links of all primaries to each other region: the worst state, the greatest times and the sums of bytes.
 function regionLinks() {
-  const order = ['online', 'filling', 'paused', 'clock', 'unreachable'], links = new Map();
+  const order = ['online', 'filling', 'paused', 'clock', 'unreachable', 'stopped'], links = new Map();
   for (const one of Object.values(latest).flatMap(({ state }) => state?.region?.others || [])) {
     if (one.state === 'replica') continue;
     const known = links.get(one.name), link = { ...!known || order.indexOf(one.state) > order.indexOf(known.state) ? one : known };

@@ -26,6 +26,9 @@ pub(crate) struct Answer {
 pub(crate) struct Beats {
     /// By the address of each primary. They stay while its region is away.
     pub answers: BTreeMap<Region, BTreeMap<String, Answer>>,
+    /// The regions whose nodes can all read writers, and whether some region has them. See [`crate::regions::older::upgrade`].
+    pub ready: RegionSet,
+    pub has_heard_of_writers: bool,
     /// Of this node, at the most in the last minutes.
     pub own_reads_per_s: u64,
     /// The keys that this node has evicted for itself alone, at the last count.

@@ -52,7 +52,7 @@ pub struct RegionState<S> {
     pub ledger_bytes: AtomicU64,
     pub has_thread: AtomicBool,
     pub is_stopped: AtomicBool,
-    /// Writes wait, since the node has started and does not know yet whether it has lost data. See [`super::mend::end_start`].
+    /// Writes wait, since the node has started and does not know yet whether it has lost data. See [`super::start`].
     pub(crate) is_starting: AtomicBool,
     /// Drawn at its first use: see [`speakers::Process`].
     pub(super) run: OnceLock<u64>,
@@ -177,7 +177,9 @@ impl<S> RegionState<S> {
     pub(super) fn forget_peers(&self) {
         self.peers().clear();
         proto::lock(&self.speakers).heard_whole_at.clear();
-        proto::lock(&self.beats).answers.clear();
+        let mut beats = proto::lock(&self.beats);
+        (beats.answers, beats.ready, beats.has_heard_of_writers) = Default::default();
+        drop(beats);
         proto::lock(&self.comparisons).clear();
     }
     /// Notes what a primary of a region has answered to a beat, and forgets those to which no link goes.

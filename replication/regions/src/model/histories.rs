@@ -26,7 +26,7 @@ impl Rng {
 
 // K is a key, M a name, N a small number, I an index, U a number that is used once, and T a time.
 const STRINGS: &[&str] = &["SET K U", "SET K text", "INCRBY K N", "INCRBY K 0.1"];
-const RANGES: &[&str] = &["SET K U", "SETRANGE K I U", "SETRANGE K I U", "SETBIT K 14 1", "SETBIT K 6 0"];
+pub const RANGES: &[&str] = &["SET K U", "SETRANGE K I U", "SETRANGE K I U", "SETBIT K 14 1", "SETBIT K 6 0"];
 const SETS: &[&str] = &["SADD K M", "SADD K M", "SREM K M"];
 const HASHES: &[&str] = &["HSET K M U", "HDEL K M", "HINCRBY K M N"];
 const ZSETS: &[&str] = &["ZADD K N M", "ZREM K M", "ZINCRBY K N M"];
@@ -456,6 +456,17 @@ fn what_one_region_writes_alone_is_what_a_plain_server_has() {
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
+fn what_one_region_writes_alone_is_kept_through_the_resyncs_of_failovers() {
+    for seed in seeds(3000) {
+        let mut history = History::with_one_writer(seed);
+        history.world.use_writers(seed);
+        let lines = history.run().0;
+        history.expect_plain(&lines);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_while_another_evicts() {
     for seed in
         seeds(3000).chain([4951, 6042, 7846, 17_088, 1_008_742, 1_013_299, 1_019_875, 1_027_204, 1_034_000])
@@ -470,11 +481,10 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([3106, 6502, 6910, 8386, 8446, 8628]) {
         let mut history = History::with_one_writer(seed);
+        history.world.use_writers(seed);
         history.small = vec![1];
-        // A known fault: ranges take the stamp of a recall for that of a write (docs/regions.md, "Eviction").
-        history.commands.retain(|command| !command.starts_with("SETRANGE") && !command.starts_with("SETBIT"));
         for _ in 0..60 {
             history.step(30, 15);
             if history.rng.percent(15) {
@@ -484,6 +494,21 @@ fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
         }
         history.expect_plain_after_recall();
     }
+}
+
+/// A blocked BLMOVE does not wait for its destination.
+#[test]
+fn a_push_to_an_evicted_list_keeps_its_expiry_time() {
+    let mut world = World::new(2);
+    for line in ["RPUSH a old", "EXPIREAT a 100000"] {
+        world.run(0, line);
+    }
+    world.settle(true);
+    let before = world.agreed().text("a");
+    world.evict(1, "a");
+    world.run(1, "RPUSH a new");
+    world.settle(true);
+    assert_eq!(world.agreed().text("a"), before.replace("old", "old new"));
 }
 
 /// The others write other keys, so that it lapses, or so that it loses something when it starts from its file.
@@ -662,7 +687,7 @@ fn a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back()
 
 impl History {
     /// All lines have added a number to the key `a`, which is a counter or else a set.
-    fn expect_all_additions(&self, is_counter: bool) {
+    pub fn expect_all_additions(&self, is_counter: bool) {
         let lines = self.world.sites.values().flat_map(|site| &site.primary.lines);
         let mut numbers = Vec::from_iter(lines.map(|line| line.rsplit(' ').next().unwrap().to_string()));
         numbers.sort();
@@ -675,7 +700,7 @@ impl History {
     }
 
     /// Some regions are cut off, and the others let them lapse. `is_mutual`: so do they.
-    fn lapse(&mut self, is_mutual: bool) {
+    pub fn let_lapse(&mut self, is_mutual: bool) {
         (0..self.rng.below(25)).for_each(|_| self.step(40, 30));
         let mut kept = self.world.numbers();
         let away = Vec::from_iter(
@@ -699,6 +724,11 @@ impl History {
             self.world.settle(false);
         }
         self.world.cut(RegionSet::default());
+    }
+
+    /// The same, and then they are filled again.
+    fn lapse(&mut self, is_mutual: bool) {
+        self.let_lapse(is_mutual);
         self.world.has_loss = true;
         self.note("the cut ends".into());
         (0..self.rng.below(10)).for_each(|_| self.step(40, 30));

@@ -4,8 +4,7 @@
 //! lost, and none may count twice. Where the rules cannot decide, an operator chooses. A write that two processes have sent may outlast its
 //! removal: that is counted, and must be rare.
 
-use super::histories::{History, seeds};
-use super::maps::Maps;
+use super::histories::{History, RANGES, seeds};
 use super::resyncs::{Commands, Resyncs};
 use super::world::{Copy, Site, region};
 use crate::{Batch, RegionSet};
@@ -65,8 +64,12 @@ impl Story {
         let mut history = History::new(seed, commands);
         history.keys = if commands.is_some() { &["a"] } else { history.keys };
         history.world.use_writers(seed);
+        Story::after(history, faults, commands.is_some())
+    }
+
+    fn after(history: History, faults: Faults, is_judged: bool) -> Story {
         let files = history.world.numbers().into_iter().map(|at| (at, Copy::default())).collect();
-        let (is_judged, commands, cut_off, late) = (commands.is_some(), Vec::new(), Vec::new(), Vec::new());
+        let (commands, cut_off, late) = (Vec::new(), Vec::new(), Vec::new());
         Story {
             history,
             faults,
@@ -215,12 +218,12 @@ impl Story {
     }
 
     fn tokens_at(&self, at: u8) -> Commands {
-        tokens(&self.history.world.sites[&at].primary.maps)
+        tokens(&self.history.world.sites[&at].primary.maps.text("a"))
     }
 
     /// Returns whether an addition is back that a command has removed.
     fn judge(&self) -> bool {
-        let (world, shown) = (&self.history.world, tokens(self.history.world.agreed()));
+        let (world, shown) = (&self.history.world, tokens(&self.history.world.agreed().text("a")));
         if self.has_chosen {
             return false;
         }
@@ -229,8 +232,8 @@ impl Story {
         let reported = &world.resyncs.as_ref().unwrap().reported;
         // Whether another process of a command's region has confirmed a token without that command.
         let was_confirmed = |token: usize, (number, command): (usize, &Command)| {
-            let is_so = |(at, known): &(u8, Commands)| {
-                *at == command.at && has(*known, token) && !has(*known, number)
+            let is_so = |(at, known, text): &(u8, Commands, String)| {
+                *at == command.at && has(*known | tokens(text), token) && !has(*known, number)
             };
             self.faults > Faults::Restarts && reported.iter().any(is_so)
         };
@@ -260,9 +263,9 @@ fn has(commands: Commands, number: usize) -> bool {
     commands >> number & 1 == 1
 }
 
-/// The commands whose additions the key `a` shows. Panics if it shows one twice.
-fn tokens(maps: &Maps) -> Commands {
-    let (text, mut all) = (maps.text("a"), Vec::new());
+/// The commands whose additions the text of a key shows. Panics if it shows one twice.
+fn tokens(text: &str) -> Commands {
+    let mut all = Vec::new();
     for word in text.split(' ').map(|word| word.trim_start_matches("x=")).filter(|word| *word != "-") {
         match word.strip_prefix('e') {
             Some(number) => all.push(number.parse().unwrap()),
@@ -312,31 +315,70 @@ fn writers_agree_after_restarts_without_a_full_resync_or_an_operator() {
 fn writers_agree_after_one_region_is_restored() {
     run_all(
         Faults::Restores,
-        &[1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367],
+        &[1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367, 121_079],
     );
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_after_copies_have_spoken() {
-    run_all(Faults::Copies, &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019]);
+    run_all(Faults::Copies, &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084]);
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_after_restores_and_copies_in_all_regions() {
-    run_all(Faults::Anywhere, &[1300, 13_424, 21_995, 23_916, 24_430, 37_710]);
+    run_all(
+        Faults::Anywhere,
+        &[1300, 13_424, 21_995, 23_916, 24_430, 37_710, 106_830, 112_533, 173_703, 174_364],
+    );
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_evict_and_are_lost() {
-    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168]) {
+    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987]) {
         let mut history = History::new(seed, None);
         history.world.use_writers(seed);
         history.has_sudden_losses = seed % 3 == 0;
         history.small = if seed % 4 == 0 { vec![1] } else { Vec::new() };
         history.run();
         assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_on_strings_with_ranges() {
+    for seed in seeds(2000) {
+        let more =
+            [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
+        let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
+        let mut story = Story::new(seed, faults, None);
+        story.history.commands = [RANGES, more[seed as usize % more.len()]].concat();
+        story.run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn slots_of_an_older_release_get_writers_at_any_moment() {
+    for seed in seeds(4000) {
+        let commands = [None, Some(&["INCRBY a U"][..]), Some(&["SADD a U"][..])][seed as usize % 3];
+        let (mut history, has_lapsed, is_mutual) =
+            (History::new(seed, commands), seed % 4 >= 2, seed % 4 == 3);
+        match has_lapsed {
+            true => history.let_lapse(is_mutual),
+            false => (0..history.rng.below(60)).for_each(|_| history.step(40, 30)),
+        }
+        history.world.use_writers(seed);
+        history.note("the slot gets writers".into());
+        (0..history.rng.below(20)).for_each(|_| history.step(40, 30));
+        let mut story =
+            Story::after(history, if has_lapsed { Faults::Anywhere } else { Faults::Restarts }, false);
+        story.settle();
+        if commands.is_some() && !story.has_chosen {
+            story.history.expect_all_additions(seed % 3 == 1);
+        }
     }
 }

@@ -16,8 +16,8 @@ pub struct Resyncs {
     pub stopped: BTreeSet<(u8, u8)>,
     /// The commands of each region.
     pub made: BTreeMap<u8, Commands>,
-    /// What regions have had when they sent a batch.
-    pub reported: BTreeSet<(u8, Commands)>,
+    /// What regions have had when they sent a batch: for certain, and as the text of the key `a`.
+    pub reported: BTreeSet<(u8, Commands, String)>,
     pub partial: usize,
     pub full: usize,
     /// What has happened since the last step of the history.
@@ -99,11 +99,18 @@ impl World {
     fn send_resync(&mut self, from: u8, to: u8, theirs: &Positions) {
         let (made_there, site) = (self.resyncs().made_in(to), self.site(from));
         let Copy { slot, maps, known, .. } = &mut site.primary;
-        let keys = || maps.0.keys().cloned().collect();
+        let keys = Vec::from_iter(maps.0.keys().cloned());
         let (resync, mut bytes) =
             (slot.ledger.resync((maps, &keys), &site.members, region(to), theirs), Vec::new());
         resync.encode(&mut bytes);
-        let known = if resync.is_full() { *known } else { *known & made_there };
+        // What a sender has kept through a full resync goes as changes of its own, in batches.
+        let has_rebased =
+            slot.ledger.progress.writers.as_ref().is_some_and(|own| !own.fully_synced.is_empty());
+        let known = match resync.is_full() {
+            true => *known,
+            false if has_rebased => 0,
+            false => *known & made_there,
+        };
         site.last_set.clear();
         self.replicate(from);
         self.resyncs().on_the_way.insert((from, to), (Resync::decode(&bytes).unwrap(), known));

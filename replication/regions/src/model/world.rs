@@ -385,7 +385,7 @@ impl World {
         let own = self.resyncs.as_ref().filter(|_| batch.is_last()).map_or(0, |all| all.made_in(from));
         link.on_the_way.push_back((Batch::decode(&bytes).unwrap(), sender.primary.known & own));
         if let Some(resyncs) = &mut self.resyncs {
-            resyncs.reported.insert((from, sender.primary.known));
+            resyncs.reported.insert((from, sender.primary.known, sender.primary.maps.text("a")));
         }
         let Site { tenure, primary, .. } = self.site(from);
         tenure.claim(&primary.slot.ledger);

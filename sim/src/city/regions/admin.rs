@@ -2,9 +2,11 @@
 
 use super::plan::{Fault, Plan};
 use super::run::{Order, World};
+use super::tally::SESSION;
 use crate::city::admin::{form, is_whole};
-use crate::city::client::{Client, PORT};
+use crate::city::client::{Answer, Client, PORT};
 use crate::city::run::Stage;
+use proto::resp::Value;
 use std::time::Duration;
 use workload::operator::Operator;
 
@@ -44,8 +46,13 @@ impl Admin<'_> {
             Order::Fault(
                 Fault::Crash { region, .. }
                 | Fault::Isolate { region, .. }
-                | Fault::WrongClock { region, .. },
+                | Fault::WrongClock { region, .. }
+                | Fault::Restore { region, .. }
+                | Fault::RestoreBackup(region),
             ) => self.wait_until_whole(region).await,
+            Order::Fault(Fault::Save(region)) if self.plan.has_snapshots_only(region) => {
+                self.insist(region, "SAVE", "in progress").await?;
+            }
             Order::Fault(Fault::Save(region)) => self.operators[region].save().await,
             Order::Fault(Fault::HandOver(region)) => {
                 self.operators[region].hand_over_all().await?;
@@ -77,9 +84,20 @@ impl Admin<'_> {
                 self.world.tally.is_paused.set(false);
                 tokio::time::sleep(Duration::from_secs(2)).await;
                 self.set_everywhere(region, "maxmemory 0").await?;
+                // Keys that nobody writes return within 70 s.
+                self.world.tally.is_paused.set(true);
+                tokio::time::sleep(Duration::from_secs(20)).await;
                 self.operators[region].wait_for_info("regions", "region_evicted_only_here", "0").await?;
+                self.world.tally.is_paused.set(false);
             }
-            Order::Fault(Fault::Cut { .. } | Fault::Repair | Fault::Restore { .. }) => {}
+            Order::Fault(Fault::Confirm) => self.confirm().await?,
+            Order::Fault(Fault::Expire(region)) => {
+                self.change_session(region, &["EXPIRE", SESSION, "10"]).await?
+            }
+            Order::Fault(Fault::Persist(region)) => {
+                self.change_session(region, &["PERSIST", SESSION]).await?
+            }
+            Order::Fault(Fault::Cut { .. } | Fault::Repair | Fault::Backup(_) | Fault::Successor(_)) => {}
             Order::Judge => self.judge().await?,
         }
         Ok(())
@@ -101,7 +119,33 @@ impl Admin<'_> {
         self.world.start_clients(0, self.plan);
         tokio::time::sleep(Duration::from_millis(500)).await;
         self.insist(0, "REGION CREATE eu", "belongs to").await?;
-        self.join(1, 0).await
+        self.join(1, 0).await?;
+        if self.plan.has_large_keys() {
+            self.world.tally.make_large(0, self.world.ips[0].clone()).await?;
+            self.confirm().await?;
+        }
+        Ok(())
+    }
+
+    async fn confirm(&mut self) -> Result<(), String> {
+        let (count, members) = (self.world.tally.count(), self.world.members.borrow().clone());
+        let others = members.len() as i64 - 1;
+        for region in members {
+            for primary in self.operators[region].shards().await?.iter().map(|shard| shard.primary) {
+                let line = format!("REGION WAIT {others} 1000");
+                while self.operators[region].insist(primary, &line).await?.as_int() < Some(others) {}
+            }
+        }
+        self.world.tally.confirm(count);
+        self.world.has_two_pasts.set(false);
+        Ok(())
+    }
+
+    async fn change_session(&self, region: usize, words: &[&str]) -> Result<(), String> {
+        match Client::new(self.world.ips[region].clone()).keyed(SESSION, words, 0).await.0 {
+            Answer::Reply(Value::Int(1)) => Ok(()),
+            other => Err(format!("{words:?}: {other:?}")),
+        }
     }
 
     async fn wait_until_whole(&self, region: usize) {
@@ -156,7 +200,7 @@ impl Admin<'_> {
             operator.wait_for_info("regions", "region_ledger_unsettled", "0").await?;
             operator.wait_for_info("regions", "region_state", "online").await?;
             // No crash or failover makes a region lose what it has sent (R6).
-            if !self.plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::Restore { .. })) {
+            if !self.plan.has_losses() {
                 operator.wait_for_info("regions", "region_slots_refilled", "0").await?;
             }
             if self.plan.everything.is_some() {

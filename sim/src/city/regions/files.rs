@@ -1,4 +1,4 @@
-//! The files of a single server, as a backup takes them.
+//! The files of a node, as a backup takes them.
 
 use std::io;
 use storage::Disk;
@@ -7,10 +7,15 @@ use storage::disk::write_atomic;
 const LOG_FOLDER: &str = "appendonlydir";
 
 /// Each with its path.
+#[derive(Clone)]
 pub(super) struct Files(Vec<(String, Vec<u8>)>);
 
 fn paths(disk: &dyn Disk) -> io::Result<Vec<String>> {
-    let of_log = disk.list(LOG_FOLDER)?.into_iter().map(|name| format!("{LOG_FOLDER}/{name}"));
+    let of_log = match disk.list(LOG_FOLDER) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        names => names?,
+    };
+    let of_log = of_log.into_iter().map(|name| format!("{LOG_FOLDER}/{name}"));
     Ok(disk.list("")?.into_iter().chain(of_log).collect())
 }
 

@@ -65,7 +65,7 @@ pub enum Fault {
     /// A single server is started a second time, from a copy of its files, and is told FLUSHALL.
     #[doc(hidden)]
     Copy(usize),
-    /// A single server ends, and starts from the files that it had so long ago. `None`: it has lost its data.
+    /// All nodes of a region end, and start from the files that they had so long ago. `None`: a single server has lost its data.
     #[doc(hidden)]
     Restore {
         region: usize,
@@ -87,12 +87,45 @@ pub enum Fault {
     /// The lines of a region are cut until another has passed its `region-ledger-max`.
     #[doc(hidden)]
     Away(usize),
+    /// The files of a region are kept.
+    #[doc(hidden)]
+    Backup(usize),
+    /// All its nodes end, and start from these.
+    #[doc(hidden)]
+    RestoreBackup(usize),
+    /// Waits until all regions have what was written so far. From then on no fault may lose it.
+    #[doc(hidden)]
+    Confirm,
+    /// For some seconds a copy of a single server runs while that is cut off, and so speaks for its region.
+    #[doc(hidden)]
+    Successor(usize),
+    /// A large set gets an expiry time in this region, or loses it again. Clients write neither.
+    #[doc(hidden)]
+    Expire(usize),
+    #[doc(hidden)]
+    Persist(usize),
 }
 
 impl Plan {
     /// A third of the seeds compress the links between regions.
     pub fn is_compressed(&self) -> bool {
         self.seed % 3 == 1
+    }
+
+    pub(super) fn has_large_keys(&self) -> bool {
+        self.faults.iter().any(|(_, fault)| matches!(fault, Fault::Expire(_)))
+    }
+
+    /// Whether a region has no append-only file, so that each crash takes it back to its last snapshot.
+    pub(super) fn has_snapshots_only(&self, region: usize) -> bool {
+        let is_restored = self.faults.iter().any(|(_, fault)| *fault == Fault::Backup(region));
+        is_restored && self.regions[region].shards == 0 && self.seed % 4 == 3
+    }
+
+    /// Whether some region comes back with less than it had.
+    pub(super) fn has_losses(&self) -> bool {
+        let loses = |fault| matches!(fault, Fault::Restore { .. } | Fault::Backup(_) | Fault::Successor(_));
+        self.faults.iter().any(|(_, fault)| loses(*fault))
     }
 
     /// `has_everything`: `None` for half of the seeds.
@@ -167,14 +200,50 @@ fn mishaps(rng: &mut Rng, regions: &[Region]) -> Vec<(u64, Fault)> {
     all.push((15_000, Fault::WrongClock { region, ahead_ms, restarts: rng.chance(500) }));
     if let Some(single) = [region, 1 - region].into_iter().find(|region| regions[*region].shards == 0) {
         all.push((8000, Fault::Copy(single)));
-        if regions.len() == 2 && rng.chance(500) {
-            all.push((100, Fault::Cut { from: 0, to: 1, is_one_way: false }));
-        }
-        let age_ms = [None, Some(50), Some(4000)][rng.below(3) as usize];
-        all.extend([(rng.below(500), Fault::Restore { region: single, age_ms }), (1000, Fault::Repair)]);
     }
-    // The links are back by then, and lost slots are filled.
+    all.extend(outage(rng, regions));
+    // The links are back by then, and lost slots are mended.
     let (away, full) = (Fault::Away(rng.below(2) as usize), Fault::Full { region, evicts: rng.chance(700) });
     all.push((15_000, if rng.chance(500) { away } else { full }));
+    all
+}
+
+/// One region goes back to older files or none, perhaps more than once, mostly while it is cut off. The others go on.
+fn outage(rng: &mut Rng, regions: &[Region]) -> Vec<(u64, Fault)> {
+    let region = rng.below(2) as usize;
+    let (other, is_single, is_cut) = (1 - region, regions[region].shards == 0, rng.chance(750));
+    let prolongs = is_cut && rng.chance(600);
+    let mut all = vec![(8000, Fault::Confirm), (0, Fault::Backup(region)), (rng.below(4000), Fault::Confirm)];
+    if prolongs {
+        all.extend([(0, Fault::Expire(other)), (0, Fault::Confirm), (0, Fault::Save(region))]);
+    }
+    for to in (0..regions.len()).filter(|to| is_cut && *to != region) {
+        all.push((0, Fault::Cut { from: region, to, is_one_way: false }));
+    }
+    if prolongs {
+        all.push((0, Fault::Persist(other)));
+    }
+    let crash = |rng: &mut Rng, region| Fault::Crash {
+        region,
+        node: 0,
+        down_ms: [10, 3000, 12_000][rng.below(3) as usize],
+    };
+    for _ in 0..rng.between(1, 3) {
+        let fault = match rng.below(6) {
+            0 if is_single => Fault::Restore { region, age_ms: None },
+            1 if is_single && is_cut => Fault::Successor(region),
+            2 => Fault::Restore { region, age_ms: Some(50) },
+            3 => crash(rng, region),
+            _ => Fault::RestoreBackup(region),
+        };
+        all.push((rng.below(4000), fault));
+    }
+    all.push((1000, if is_cut && rng.chance(300) { Fault::Away(region) } else { Fault::Repair }));
+    // The resyncs break off. The other region must not lose what only it has.
+    if rng.chance(400) {
+        let side = if regions[other].shards == 0 && rng.chance(500) { other } else { region };
+        all.push((rng.below(3000), crash(rng, side)));
+    }
+    all.push((1000, Fault::Confirm));
     all
 }

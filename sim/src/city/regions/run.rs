@@ -2,8 +2,9 @@
 
 use super::admin::administer;
 use super::files::Files;
-use super::plan::{Fault, Plan, Region};
+use super::plan::{Fault, Plan};
 use super::tally::Tally;
+use super::witness;
 use crate::city::env::SimEnv;
 use crate::city::run::{NODE_TIMEOUT_MS, ROUTER_PORT, Stage, host, name, single_server};
 use crate::city::{Durability, Everything};
@@ -53,6 +54,10 @@ pub(super) struct World {
     pub order: Cell<Option<Order>>,
     /// Where a copy of a region runs.
     pub copy: Cell<Option<IpAddr>>,
+    /// A process that clients reach has not heard that another has spoken for its region.
+    pub has_two_pasts: Cell<bool>,
+    /// Slots that the witness has found equal.
+    pub witnessed: Cell<u64>,
 }
 
 impl World {
@@ -81,7 +86,7 @@ pub fn run(plan: &Plan) -> Report {
         .tcp_capacity(65_536)
         .build();
     let (mut envs, mut hosts) = (Vec::new(), Vec::new());
-    for region in &plan.regions {
+    for (number, region) in plan.regions.iter().enumerate() {
         hosts.push(envs.len()..envs.len() + region.nodes());
         for i in envs.len()..envs.len() + region.nodes() {
             let env = SimEnv::new(plan.seed.wrapping_mul(31) + i as u64 * 977 + 7, 0, region.skew_ms);
@@ -89,7 +94,7 @@ pub fn run(plan: &Plan) -> Report {
                 env.without(plan.mutation)
                     .at_scale(plan.everything.as_ref().map(|everything| everything.scale)),
             );
-            host(&mut sim, i, envs[i].clone(), directives(plan, region), stage.clone());
+            host(&mut sim, i, envs[i].clone(), directives(plan, number), stage.clone());
         }
     }
     let ips: Vec<Vec<IpAddr>> =
@@ -103,24 +108,27 @@ pub fn run(plan: &Plan) -> Report {
         members: Default::default(),
         order: Cell::new(None),
         copy: Cell::new(None),
+        has_two_pasts: Cell::new(false),
+        witnessed: Cell::new(0),
     });
     add_clients(&mut sim, plan, &world);
-    Director { sim: &mut sim, plan, world: &world, envs, hosts }.direct();
+    Director { sim: &mut sim, plan, world: &world, envs, hosts, backup: Vec::new(), copies: 0 }.direct();
     let counts = || world.workloads.iter().map(|workload| workload.counts());
     let found = world.workloads.iter().flat_map(|workload| workload.failures());
     Report {
         trace: world.stage.trace.get(),
         acknowledged: world.tally.acknowledged() + counts().map(|counts| counts.acknowledged).sum::<u64>(),
         slot_moves: world.stage.coverage.borrow().slot_moves,
-        compared: counts().map(|counts| counts.compared).sum(),
+        compared: counts().map(|counts| counts.compared).sum::<u64>() + world.witnessed.get(),
         sim_ms: sim.elapsed().as_millis() as u64,
         failures: found.chain(world.stage.failures.borrow().clone()).collect(),
     }
 }
 
-fn directives(plan: &Plan, region: &Region) -> Vec<String> {
+fn directives(plan: &Plan, region: usize) -> Vec<String> {
     let mut line = String::from("--appendonly yes --workers 1 --repl-timeout 10 --region-stream-ids any");
-    line += &match region.shards {
+    line += &match plan.regions[region].shards {
+        0 if plan.has_snapshots_only(region) => " --appendonly no".to_string(),
         0 => " --appendfsync always".to_string(),
         _ => format!(
             " --cluster-enabled yes --cluster-node-timeout {NODE_TIMEOUT_MS} --router-port {ROUTER_PORT} --durability {}",
@@ -171,6 +179,11 @@ fn add_clients(sim: &mut Sim<'_>, plan: &Plan, world: &Rc<World>) {
         }
     }
     let (plan, world) = (plan.clone(), world.clone());
+    let (watched, seed) = (world.clone(), plan.seed);
+    sim.client("witness", async move {
+        witness::watch(&watched, seed).await;
+        Ok(())
+    });
     sim.client("admin", async move {
         administer(&plan, &world).await;
         Ok(())
@@ -184,6 +197,10 @@ struct Director<'a, 'b> {
     envs: Vec<SimEnv>,
     /// By region.
     hosts: Vec<Range<usize>>,
+    /// Of the last [`Fault::Backup`], by node.
+    backup: Vec<Files>,
+    /// Hosts that were added for copies of regions.
+    copies: usize,
 }
 
 impl Director<'_, '_> {
@@ -234,6 +251,7 @@ impl Director<'_, '_> {
                 self.doubt_if_async(region);
             }
             Fault::Isolate { region, node, ms } => {
+                self.world.has_two_pasts.set(true);
                 let host = self.hosts[region].start + node;
                 let others = self.hosts[region].clone().filter(move |other| *other != host);
                 others.clone().for_each(|other| self.sim.partition(name(host), name(other)));
@@ -248,29 +266,24 @@ impl Director<'_, '_> {
                 self.pass(2000, || false);
                 self.world.tally.doubt(2);
             }
-            Fault::Copy(region) => {
-                let (number, files) = (self.envs.len(), self.files_of(region));
-                let env = SimEnv::new(self.plan.seed + 1, 0, 0);
-                files.restore(&*env.disk()).expect("the disk has no faults");
-                host(
-                    self.sim,
-                    number,
-                    env,
-                    directives(self.plan, &self.plan.regions[region]),
-                    self.world.stage.clone(),
-                );
-                self.world.copy.set(Some(self.sim.lookup(name(number))));
+            Fault::Copy(region) => self.start_copy(region),
+            Fault::Successor(region) => {
+                self.world.has_two_pasts.set(true);
+                self.start_copy(region);
+                self.pass(8000, || false);
             }
-            Fault::Restore { region, age_ms } => {
-                let (number, files) = (self.hosts[region].start, self.files_of(region));
-                self.pass(age_ms.unwrap_or(0), || false);
-                self.sim.crash(name(number));
-                let files = if age_ms.is_some() { files } else { files.without_data() };
-                files.restore(&*self.envs[number].disk()).expect("the disk has no faults");
-                // Its client has its last replies by then.
-                self.pass(100, || false);
-                self.world.tally.doubt(region);
-                self.sim.bounce(name(number));
+            Fault::Backup(region) => self.backup = self.files_of(region),
+            Fault::RestoreBackup(region) => self.restore(region, &self.backup.clone()),
+            Fault::Restore { region, age_ms: None } => {
+                self.restore(
+                    region,
+                    &Vec::from_iter(self.files_of(region).into_iter().map(Files::without_data)),
+                );
+            }
+            Fault::Restore { region, age_ms: Some(age_ms) } => {
+                let files = self.files_of(region);
+                self.pass(age_ms, || false);
+                self.restore(region, &files);
             }
             Fault::WrongClock { region, ahead_ms, restarts } => {
                 self.hosts[region].clone().for_each(|i| self.envs[i].shift_clock(ahead_ms));
@@ -288,16 +301,43 @@ impl Director<'_, '_> {
             | Fault::HandOver(_)
             | Fault::Save(_)
             | Fault::Join(_)
-            | Fault::Full { .. } => {}
+            | Fault::Full { .. }
+            | Fault::Confirm
+            | Fault::Expire(_)
+            | Fault::Persist(_) => {}
         }
     }
 
-    fn files_of(&self, region: usize) -> Files {
-        Files::of(&*self.envs[self.hosts[region].start].disk()).expect("the disk has no faults")
+    fn files_of(&self, region: usize) -> Vec<Files> {
+        let files = |host: usize| Files::of(&*self.envs[host].disk()).expect("the disk has no faults");
+        self.hosts[region].clone().map(files).collect()
+    }
+
+    fn start_copy(&mut self, region: usize) {
+        let number = self.envs.len() + self.copies;
+        self.copies += 1;
+        let env = SimEnv::new(self.plan.seed + self.copies as u64, 0, self.plan.regions[region].skew_ms);
+        self.files_of(region)[0].restore(&*env.disk()).expect("the disk has no faults");
+        host(self.sim, number, env, directives(self.plan, region), self.world.stage.clone());
+        self.world.copy.set(Some(self.sim.lookup(name(number))));
+    }
+
+    fn restore(&mut self, region: usize, files: &[Files]) {
+        for (host, files) in self.hosts[region].clone().zip(files) {
+            self.sim.crash(name(host));
+            files.restore(&*self.envs[host].disk()).expect("the disk has no faults");
+        }
+        // Its client has its last replies by then.
+        self.pass(100, || false);
+        self.world.tally.doubt(region);
+        for host in self.hosts[region].clone() {
+            self.sim.bounce(name(host));
+        }
     }
 
     fn doubt_if_async(&self, region: usize) {
-        if self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0 {
+        let is_async = self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0;
+        if is_async || self.plan.has_snapshots_only(region) {
             self.world.tally.doubt(region);
         }
     }

@@ -13,6 +13,13 @@ use std::time::Duration;
 const KEYS: u64 = 4;
 /// A client slows down after so many: each sync of the simulated disk copies the whole file.
 const FAST_WRITES: i64 = 12_000;
+/// Keys that are written so seldom that their records are forgotten in between, in each of [`KEYS`] slots.
+const RARE_KEYS: u64 = 100;
+/// A set that no client writes. An operator prolongs it.
+pub const SESSION: &str = "session";
+/// The commands that make collections of a real size before the first fault, with the numbers of their elements.
+const LARGE: [(&str, &str, i64); 3] =
+    [("SADD", SESSION, 20_000), ("SADD", "set:0", 3000), ("RPUSH", "list:0", 3000)];
 // K is a key that all fight over, M one of few names, and U a word that is used once.
 const FIGHTS: &[&str] = &[
     "SET K U",
@@ -44,10 +51,17 @@ struct Addition {
     is_acknowledged: bool,
 }
 
+/// One key of each slot that the witness compares.
+pub fn watched_keys() -> Vec<String> {
+    (0..KEYS).map(|number| format!("set:{number}")).chain([SESSION.into()]).collect()
+}
+
 /// All additions of a run, in the order in which each client has made them.
 #[derive(Default)]
 pub struct Tally {
     additions: RefCell<Vec<Addition>>,
+    /// So many of the first additions were made before all regions confirmed what they had.
+    confirmed: Cell<usize>,
     pub is_paused: Cell<bool>,
     pub busy: Cell<usize>,
 }
@@ -56,12 +70,34 @@ impl Tally {
     pub fn acknowledged(&self) -> u64 {
         self.additions.borrow().iter().filter(|addition| addition.is_acknowledged).count() as u64
     }
-    /// A region may have lost what it has acknowledged so far.
+    pub fn count(&self) -> usize {
+        self.additions.borrow().len()
+    }
+    /// All regions have those of the first `count` additions that are acknowledged.
+    pub fn confirm(&self, count: usize) {
+        self.confirmed.set(count);
+    }
+    /// A region may have lost what it has acknowledged so far, unless the others have it.
     pub fn doubt(&self, region: usize) {
-        let mut all = self.additions.borrow_mut();
-        all.iter_mut()
-            .filter(|addition| addition.region == region)
-            .for_each(|addition| addition.is_acknowledged = false);
+        for addition in &mut self.additions.borrow_mut()[self.confirmed.get()..] {
+            addition.is_acknowledged &= addition.region != region;
+        }
+    }
+
+    /// Makes the large collections in a region. Their elements are negative, and those of clients are not.
+    pub async fn make_large(&self, region: usize, ips: Vec<IpAddr>) -> Result<(), String> {
+        let mut client = Client::new(ips);
+        for (command, key, count) in LARGE {
+            let elements = Vec::from_iter((-count..0).map(|number| number.to_string()));
+            let words = Vec::from_iter([command, key].into_iter().chain(elements.iter().map(String::as_str)));
+            let (answer, _) = client.keyed(key, &words, 0).await;
+            if !matches!(answer, Answer::Reply(Value::Int(_))) {
+                return Err(format!("{command} {key}: {answer:?}"));
+            }
+            let added = |number| Addition { region, key: key.into(), number, is_acknowledged: true };
+            self.additions.borrow_mut().extend((-count..0).map(added));
+        }
+        Ok(())
     }
 
     /// Writes in one region for ever, while `may_write` says so.
@@ -74,12 +110,16 @@ impl Tally {
                 continue;
             }
             let (number, unique) = (rng.below(KEYS), 3 * serial + region as i64);
-            let (line, added) = match rng.below(7) {
+            let (line, added) = match rng.below(8) {
                 0 => (format!("INCRBY sum:{number} {}", serial + 1), Some(serial + 1)),
                 1 => (format!("HINCRBY fields:{number} f {}", serial + 1), Some(serial + 1)),
                 2 => (format!("SADD set:{number} {unique}"), Some(unique)),
                 3 => (format!("RPUSH list:{number} {unique}"), Some(unique)),
-                _ => (fight(&mut rng, number, unique), None),
+                4 => {
+                    let key = format!("{{set:{number}}}rare:{}", rng.below(RARE_KEYS));
+                    (fight(&mut rng, &key, unique), None)
+                }
+                _ => (fight(&mut rng, &format!("fight:{number}"), unique), None),
             };
             let words: Vec<&str> = line.split(' ').collect();
             self.busy.set(self.busy.get() + 1);
@@ -96,9 +136,9 @@ impl Tally {
     pub async fn judge(&self, ips: Vec<IpAddr>) -> Result<(), String> {
         let mut client = Client::new(ips);
         let questions = ["GET sum:N", "HGET fields:N f", "SMEMBERS set:N", "LRANGE list:N 0 -1"];
-        for line in
-            (0..KEYS).flat_map(|number| questions.map(|line| line.replace(":N", &format!(":{number}"))))
-        {
+        let lines =
+            (0..KEYS).flat_map(|number| questions.map(|line| line.replace(":N", &format!(":{number}"))));
+        for line in lines.chain([format!("SMEMBERS {SESSION}")]) {
             let words: Vec<&str> = line.split(' ').collect();
             let number = |value: &Value| value.as_text().and_then(|text| text.parse::<i64>().ok());
             match client.keyed(words[1], &words, 0).await.0 {
@@ -157,9 +197,9 @@ impl Tally {
     }
 }
 
-fn fight(rng: &mut Rng, key: u64, unique: i64) -> String {
+fn fight(rng: &mut Rng, key: &str, unique: i64) -> String {
     let words = FIGHTS[rng.below(FIGHTS.len() as u64) as usize].split(' ').map(|word| match word {
-        "K" => format!("fight:{key}"),
+        "K" => key.into(),
         "M" => format!("m{}", rng.below(3)),
         "U" => format!("u{unique}"),
         word => word.into(),

@@ -309,7 +309,7 @@ fn ardelrange(cx: &mut Cx) -> Result<(), Error> {
     };
     let (count, first) = (array.count(), array.iter().next().map_or(0, |(index, _)| index));
     let is_whole = ranges.iter().any(|(low, high)| *low <= first && *high >= array.end() - 1)
-        && !cx.keys.may_be_partial(key, storage::Kind::Array);
+        && cx.keys.regions.is_none();
     if !is_whole {
         cx.keys.will_remove_indexes(key, ranges.iter().copied())?;
     }

@@ -490,9 +490,11 @@ fn remove(cx: &mut Cx, by: By, event: &'static str) -> Result<(), Error> {
     let set = held::<ZSet>(cx.keys, key)?;
     let (len, (start, end)) = set.map_or((0, (0, 0)), |set| (set.len(), bounds.ranks(set, false)));
     let kept = len - (end - start);
-    cx.keys.size_limit.check((end - start).min(kept * BUILT))?;
+    let is_region = cx.keys.regions.is_some();
+    cx.keys.size_limit.check(if is_region { end - start } else { (end - start).min(kept * BUILT) })?;
     if start < end {
-        if cx.keys.regions.is_some() && (kept > 0 || cx.keys.may_be_partial(key, storage::Kind::ZSet)) {
+        // Also if none is left: other regions may have members outside the range.
+        if is_region {
             let members = held::<ZSet>(cx.keys, key)?.into_iter().flat_map(|set| set.range(start, end));
             let members: Vec<Vec<u8>> = members.map(|(member, _)| member.to_vec()).collect();
             cx.keys.note_written(key, members);

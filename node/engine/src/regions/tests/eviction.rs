@@ -157,7 +157,7 @@ fn a_hyperloglog_on_flash_stays_and_other_strings_go() {
 
 #[test]
 fn a_list_that_a_refilled_slot_keeps_has_the_same_entries_as_in_a_third_region() {
-    let (mut world, slot) = (World::new(3), Slot::of_key(b"k"));
+    let (mut world, slot) = (World::without_writers(3), Slot::of_key(b"k"));
     world.run(0, "RPUSH k c d");
     world.run(0, "LPUSH k b a");
     world.settle("");

@@ -133,17 +133,28 @@ fn line(rng: &mut Rng, pattern: &str, unique: usize) -> String {
     pattern.split(' ').enumerate().map(word).collect::<Vec<_>>().join(" ")
 }
 
-fn history(world: &mut World, seed: u64) {
+/// `restores`: the first region starts from older files now and then.
+pub(super) fn history(world: &mut World, seed: u64, restores: bool) {
     let rng = &mut Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) << 1);
     let mut commands = pick(rng, FAMILIES).to_vec();
     for (more, one_in) in [(*pick(rng, FAMILIES), 3), (REMOVALS, 2), (EXPIRIES, 2)] {
         commands.extend(more.iter().filter(|_| rng.below(one_in) == 0));
     }
     let mut steps = vec![format!("REGIONS_SEED={seed} REGIONS_SEEDS=1")];
+    let mut files = vec![0];
     for number in 0..20 + rng.below(60) as usize {
         let at = rng.below(3) as usize;
         let to = (at + 1 + rng.below(2) as usize) % 3;
-        steps.push(match rng.below(100) {
+        steps.push(match rng.below(if restores { 120 } else { 100 }) {
+            100..108 => {
+                files.push(world.save(0));
+                format!("0 saves {files:?}")
+            }
+            108..112 => {
+                files.truncate(1 + rng.below(files.len() as u64) as usize);
+                format!("0 starts from the last of {files:?}: {:?}", world.restore(0, files[files.len() - 1]))
+            }
+            112.. => format!("all agree: {:?}", world.settle(&steps.join("\n"))),
             0..55 => {
                 let pattern = *pick(rng, &commands);
                 let line = line(rng, pattern, number);
@@ -213,7 +224,7 @@ fn writes_that_have_seen_each_other_come_to_what_one_server_has() {
             world.flow_up_to(from, to, rng.below(5) as usize);
             if rng.below(3) == 0 {
                 // R20 may take an answer.
-                while world.flow(at, 1 - at) | world.flow(1 - at, at) {}
+                assert!((0..100).any(|_| !(world.flow(at, 1 - at) | world.flow(1 - at, at))), "{steps}");
                 at = 1 - at;
             }
         }
@@ -227,7 +238,7 @@ fn writes_that_have_seen_each_other_come_to_what_one_server_has() {
 fn regions_and_their_replicas_agree_after_any_history() {
     for seed in seeds() {
         let mut world = world_for(seed);
-        history(&mut world, seed);
+        history(&mut world, seed, false);
         assert_eq!(world.unsettled(), 0, "REGIONS_SEED={seed}");
     }
 }

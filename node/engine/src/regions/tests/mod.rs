@@ -9,11 +9,12 @@ mod last_set;
 mod manual;
 mod models;
 mod recall;
+mod resyncs;
 mod series;
 mod streams;
 mod table;
 
-use super::send::{Progress, next_batch};
+use super::send::{Hindrance, Progress, next_batch};
 use super::{APPLY, LOAD, Regions, SlotSet, piece};
 use crate::spec::{Command, Handler};
 use crate::testing::Runner;
@@ -21,7 +22,7 @@ use crate::{Feed, Session, Table, Unit};
 use proto::Slot;
 use regions::{Region, RegionSet, Registry};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use storage::MemDisk;
 use storage::digest::Digest;
@@ -54,6 +55,20 @@ impl Feed for Stream {
     }
 }
 
+thread_local! {
+    /// Counts the nodes of a test, so that each has writers of its own.
+    static NODES: AtomicU64 = const { AtomicU64::new(0) };
+}
+
+fn registry(number: usize, count: usize, has_writers: bool) -> Registry {
+    let members: String = (0..count).map(|n| format!("region:{n} {n:x} r{n}\n")).collect();
+    let mut registry = Registry::from_text(&format!("{members}region:self 1 {number} online")).unwrap();
+    if has_writers {
+        registry.set_writers();
+    }
+    registry
+}
+
 struct Node {
     runner: Runner,
     stream: Arc<Stream>,
@@ -65,8 +80,8 @@ impl Node {
             .storing_on(&MemDisk::new());
         let stream = Arc::<Stream>::default();
         runner.engine.feed = stream.clone();
-        let members: String = (0..count).map(|n| format!("region:{n} {n:x} r{n}\n")).collect();
-        stream.regions.set_registry(Registry::from_text(&format!("{members}region:self 1 {number} online")));
+        stream.regions.set_registry(Some(registry(number, count, true)));
+        stream.regions.seed_writers(NODES.with(|nodes| nodes.fetch_add(1, Relaxed)) << 32);
         stream.regions.recalls.has_link.store(true, Relaxed);
         stream.regions.recalls.is_understood.store(true, Relaxed);
         Node { runner, stream }
@@ -101,15 +116,16 @@ impl Node {
 struct Site {
     primary: Node,
     replica: Node,
+    /// All that the replica has taken, as in an append-only file.
+    log: Vec<Vec<u8>>,
 }
 
-impl Site {
-    /// The replica takes the primary's stream.
-    fn replicate(&mut self) {
-        let Node { runner, stream } = &mut self.replica;
+impl Node {
+    fn replay(&mut self, commands: &[Vec<u8>]) {
+        let Node { runner, stream } = self;
         let own = std::mem::replace(&mut runner.session, Session::for_replay());
-        for command in std::mem::take(&mut *self.primary.stream.commands.lock().unwrap()) {
-            let (value, _) = proto::resp::decode(&command).unwrap().unwrap();
+        for command in commands {
+            let (value, _) = proto::resp::decode(command).unwrap().unwrap();
             let args: Vec<&[u8]> =
                 value.as_list().unwrap().iter().map(|arg| arg.as_bytes().unwrap()).collect();
             match piece::of_command(&args) {
@@ -118,6 +134,15 @@ impl Site {
             }
         }
         runner.session = own;
+    }
+}
+
+impl Site {
+    /// The replica takes the primary's stream.
+    fn replicate(&mut self) {
+        let commands = std::mem::take(&mut *self.primary.stream.commands.lock().unwrap());
+        self.replica.replay(&commands);
+        self.log.extend(commands);
     }
 }
 
@@ -138,13 +163,32 @@ fn region(number: usize) -> Region {
 
 impl World {
     fn new(count: usize) -> World {
-        let site = |number| Site { primary: Node::new(number, count), replica: Node::new(number, count) };
+        NODES.with(|nodes| nodes.store(0, Relaxed));
+        let site = |number| Site {
+            primary: Node::new(number, count),
+            replica: Node::new(number, count),
+            log: Vec::new(),
+        };
         World {
             sites: (0..count).map(site).collect(),
             links: BTreeMap::new(),
             used: SlotSet::default(),
             sent_bytes: 0,
             ended: 0,
+        }
+    }
+
+    /// As regions are while one runs release 0.3.0.
+    fn without_writers(count: usize) -> World {
+        let world = World::new(count);
+        world.set_writers(false);
+        world
+    }
+    fn set_writers(&self, has_writers: bool) {
+        for (number, site) in self.sites.iter().enumerate() {
+            for node in [&site.primary, &site.replica] {
+                node.stream.regions.set_registry(Some(registry(number, self.sites.len(), has_writers)));
+            }
         }
     }
 
@@ -172,18 +216,23 @@ impl World {
         let mut used = std::mem::take(&mut self.used);
         self.regions(from).take_written(region(to), &SlotSet::all(), &mut used);
         let (mut batches, link) = (Vec::new(), (self.ended * self.sites.len() + to + 1) as u64);
+        let mut has_acted = false;
         for slot in used.iter() {
-            let positions = || {
-                Progress::new(self.sites[to].primary.stream.regions.positions(slot, region(from)).unwrap())
-            };
-            let progress = self.links.entry((from, to, slot)).or_insert_with(positions);
+            has_acted |= self.connect(from, to, slot);
+            let Some(progress) = self.links.get_mut(&(from, to, slot)) else { continue };
             let Node { runner: Runner { engine, .. }, stream } = &self.sites[from].primary;
             let guard = engine.keyspace.lock_wait(slot);
-            while batches.len() < batches_max
-                && let Some(batch) =
-                    next_batch(engine, &stream.regions, &guard, progress, link, RegionSet::default()).unwrap()
-            {
-                batches.push((slot, batch));
+            while batches.len() < batches_max {
+                match next_batch(engine, &stream.regions, &guard, progress, link, RegionSet::default()) {
+                    Ok(Some(batch)) => batches.push((slot, batch)),
+                    Ok(None) => break,
+                    Err(hindrance) => {
+                        assert_eq!(hindrance, Hindrance::Behind);
+                        self.links.remove(&(from, to, slot));
+                        has_acted = true;
+                        break;
+                    }
+                }
             }
         }
         self.used = used;
@@ -204,9 +253,9 @@ impl World {
                 self.ended += 1;
                 break;
             }
-            assert_eq!(reply, "+OK\r\n");
+            assert_eq!(reply, "+OK\r\n", "{batch:?}");
         }
-        !batches.is_empty()
+        has_acted || !batches.is_empty()
     }
 
     /// The replica takes over with what it has, and the former primary is gone.
@@ -218,6 +267,7 @@ impl World {
         site.replicate();
         std::mem::swap(&mut site.primary, &mut site.replica);
         let mut next = Node::new(at, count);
+        next.stream.regions.set_registry(site.primary.stream.regions.registry().as_deref().cloned());
         next.runner.now_ms = site.replica.runner.now_ms;
         // A full sync: the keys as the former primary has them, and the ledgers as the new one has.
         next.runner.engine.keyspace = site.replica.runner.engine.keyspace.clone();

@@ -132,6 +132,8 @@ fn bloom_filters_are_united() {
         ("", "BF.ADD k a", "BF.RESERVE k 0.001 5000 EXPANSION 4; BF.ADD k b", both, ":1 :1 :0"),
         ("", "BF.ADD k a", "BF.RESERVE k 0.001 5000 EXPANSION 4", "BF.INFO k EXPANSION", ":4"),
         ("BF.ADD k c", "BF.ADD k a", "DEL k", "BF.EXISTS k a", ":1"),
+        ("BF.ADD k c", "BF.ADD k a; BF.ADD k b", "DEL k", both, ":1 :1 :0"),
+        ("BF.ADD k c", "DEL k; BF.ADD k b", "BF.ADD k a", "BF.MEXISTS k a b", ":1 :1"),
     ]);
 }
 
@@ -149,6 +151,28 @@ fn a_filter_that_grows_in_all_regions_misses_nothing() {
         }
         world.settle(&format!("seed {seed}"));
         (0..150).for_each(|number| assert_eq!(world.run(0, &format!("BF.EXISTS k e{number}")), ":1\r\n"));
+    }
+}
+
+#[test]
+fn a_deletion_takes_no_element_that_it_has_not_seen() {
+    for seed in 0..200 {
+        let (mut world, mut rng) = (World::new(3), Rng::new(seed));
+        world.run(0, "BF.ADD k old");
+        world.settle("");
+        // The first region hears nothing before its DEL, and the others never delete.
+        world.run(0, "DEL k");
+        for number in 0..12 {
+            let at = rng.below(3) as usize;
+            let is_new = world.run(at, &format!("BF.ADD k e{number}")) == ":1\r\n";
+            assert!(is_new, "seed {seed}");
+            let from = rng.below(3) as usize;
+            world.flow(from, (from + 1 + rng.below(2) as usize) % 3);
+        }
+        world.settle(&format!("seed {seed}"));
+        for number in 0..12 {
+            assert_eq!(world.run(0, &format!("BF.EXISTS k e{number}")), ":1\r\n", "seed {seed}");
+        }
     }
 }
 

@@ -25,6 +25,7 @@ impl World {
     /// A new link brings so many records of the key `s`, each in a batch of its own, and breaks.
     fn trickle(&mut self, from: usize, to: usize, records: u64) {
         let (slot, mut sent) = (Slot::of_key(b"s"), 0);
+        self.connect(from, to, slot);
         let mut cursor = Cursor::new(self.regions(to).positions(slot, region(from)).unwrap(), 2);
         self.sites[from].replicate();
         while sent < records
@@ -43,7 +44,7 @@ impl World {
         let (own, tenure) = cell.tenure();
         let (unreadable, fetched) = Default::default();
         let source = Source {
-            link: 1,
+            link: Some(1),
             keyspace,
             guard,
             extras: &own.extras,

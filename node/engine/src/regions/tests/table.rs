@@ -111,12 +111,13 @@ fn a_client_that_waits_is_served_by_a_push_elsewhere() {
 
 #[test]
 fn a_batch_that_does_not_belong_here_changes_nothing() {
-    let mut world = World::new(2);
+    let (mut world, slot) = (World::new(2), Slot::of_key(b"k"));
+    world.connect(0, 1, slot);
     world.runner(0).now_ms += 61_000;
     world.run(0, "SET k v");
-    let (node, slot) = (&world.sites[0].primary, Slot::of_key(b"k"));
+    let node = &world.sites[0].primary;
     let guard = node.runner.engine.keyspace.lock_wait(slot);
-    let mut progress = super::Progress::new(Default::default());
+    let mut progress = world.links.remove(&(0, 1, slot)).unwrap();
     let batch = super::next_batch(
         &node.runner.engine,
         &node.stream.regions,
@@ -180,7 +181,7 @@ fn a_former_primary_forgets_what_it_had_left() {
     let mut world = World::new(2);
     (0..10_000).for_each(|member| _ = world.run(0, &format!("SADD s {member}")));
     world.settle("");
-    let Site { primary, replica } = &world.sites[0];
+    let Site { primary, replica, .. } = &world.sites[0];
     let unsettled = || [primary, replica].map(|node| node.stream.regions.totals().unsettled > 0);
     assert_eq!(unsettled(), [true, false]);
     while !primary.stream.regions.forget_passed(Slot::of_key(b"s")) {}

@@ -16,7 +16,7 @@ use crate::settings::notify;
 use crate::{Error, Settings};
 use graph::draft::{self, Commit};
 use proto::Slot;
-use regions::{Batch, SentItem};
+use regions::{Batch, SentItem, SentRecords};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use storage::rdb::{dump, restore};
@@ -53,7 +53,6 @@ pub(in crate::regions) fn to_send(
     scale: Scale,
 ) -> Option<Vec<u8>> {
     let graph = PropertyGraph::of(value)?;
-    let join = |form, mark: u64, rest: &[u8]| [&[form], &mark.to_le_bytes()[..], rest].concat();
     // RENAME takes the trail along.
     let link = xxh3_64_with_seed(key, link);
     let known = Attached::find(graph)
@@ -67,6 +66,28 @@ pub(in crate::regions) fn to_send(
         Attached::of(graph).trail.insert(Trail::new(mark)).take(link);
     }
     Some(join(PAYLOAD, mark, &payload))
+}
+
+/// The value for a resync.
+pub(in crate::regions) fn whole(value: ValueRef<'_>) -> Vec<u8> {
+    join(PAYLOAD, NO_MARK, &dump(value, &FORMAT))
+}
+
+fn join(form: u8, mark: u64, rest: &[u8]) -> Vec<u8> {
+    [&[form], &mark.to_le_bytes()[..], rest].concat()
+}
+
+/// Checks the graphs of a valid resync, so that its merge cannot fail.
+pub(in crate::regions) fn admit_resync(keys: &mut Keys<'_>, records: SentRecords<'_>) -> Result<(), Error> {
+    for item in records.items().filter(|item| item.kind == kind_of(Kind::PropertyGraph)) {
+        swap::admit(keys)?;
+        match item.value {
+            Some(value @ [PAYLOAD, ..]) => drop(arrival(keys, b"", value)?),
+            Some(_) => return Err(super::super::receive::DAMAGED),
+            None => {}
+        }
+    }
+    Ok(())
 }
 
 fn parts(value: &[u8]) -> Option<(u8, u64, &[u8])> {
@@ -153,7 +174,11 @@ impl Rule for PropertyGraphs {
     }
     fn set(&self, change: &mut Change<'_, '_>, key: &[u8], _name: &[u8], value: &[u8]) {
         let Some((_, _, payload)) = parts(value) else { return };
-        match change.graphs.remove(key) {
+        let arrival = match change.is_resync {
+            true => Some(arrival(change.keys, key, value).expect("it was checked, or was dumped here")),
+            false => change.graphs.remove(key),
+        };
+        match arrival {
             Some(Arrival::Whole(value)) => {
                 let expiry_ms = change.keys.stored(key).and_then(|entry| entry.expire_ms());
                 let at = expiry_ms.unwrap_or(0).to_string();

@@ -102,6 +102,10 @@ pub(super) trait Rule: Sync {
     fn union(&self, _later: &[u8], _earlier: &[u8], _settings: &Settings) -> Option<Vec<u8>> {
         None
     }
+    /// See [`regions::Values::with_marks`].
+    fn with_marks(&self, _value: &[u8], _marks: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
     /// See [`regions::Values::with_only`].
     fn with_only(&self, _value: &[u8], _additions: &[&[u8]], _settings: &Settings) -> Option<Vec<u8>> {
         None
@@ -160,6 +164,8 @@ pub(super) struct Change<'a, 'g> {
     /// The names of samples that a retention has passed.
     pub dropped: Vec<[u8; 8]>,
     pub graphs: graph::Arrivals,
+    /// Then graphs are read and set whole, and none is built ahead.
+    pub is_resync: bool,
     /// Before the merge of a key: the number of events, and whether the key was there. `None`: no events are sent.
     pub before: Option<(crate::keys::EventCount, bool)>,
 }
@@ -175,6 +181,7 @@ impl<'a, 'g> Change<'a, 'g> {
             stale: None,
             dropped: Vec::new(),
             graphs: Default::default(),
+            is_resync: false,
             before: None,
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{USUAL, settings_of};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use storage::Bloom;
 use storage::value::pages::Pages;
 use storage::value::sketch::bloom::{Filter, option};
@@ -124,21 +125,24 @@ impl Geometry {
 /// `None`: the chain is not regular.
 pub(in crate::regions) fn changed_by(bloom: &Bloom, elements: &[&[u8]]) -> Option<Changed> {
     let geometries: Vec<Geometry> = is_regular(bloom).then(|| Geometry::all(bloom).collect())?;
-    let (mut added, mut pieces) = (vec![0; geometries.len()], Vec::new());
+    let (mut added, mut pieces) = (vec![0; geometries.len()], BTreeMap::new());
     for element in elements {
         // It was in no filter before its own, and those take no more.
         let number = (0..geometries.len()).find(|number| bloom.filter_has(*number, element))?;
         added[number] += 1;
-        pieces
-            .extend(bloom.bits_in(number, element).map(|bit| (number, bit / 8 / PIECE_BYTES * PIECE_BYTES)));
+        for bit in bloom.bits_in(number, element) {
+            let at = bit / 8 / PIECE_BYTES * PIECE_BYTES;
+            let none = || vec![0; geometries[number].piece_len(at) as usize];
+            pieces.entry((number, at)).or_insert_with(none)[(bit / 8 - at) as usize] |= 1 << (bit % 8);
+        }
     }
-    pieces.sort_unstable();
-    pieces.dedup();
     let counts = geometries.iter().zip(bloom.filters()).zip(added).filter(|(_, added)| *added > 0);
-    let pieces = pieces.into_iter().map(|(number, at)| geometries[number].name(Part::Piece(at)));
+    let pieces =
+        pieces.into_iter().map(|((number, at), bits)| (geometries[number].name(Part::Piece(at)), bits));
     Some(Changed {
         counts: counts.map(|((own, filter), added)| (own.name(Part::Count), filter.items - added)).collect(),
-        written: pieces.chain((settings_of(bloom) != USUAL).then(|| SETTINGS.into())).collect(),
+        pieces: pieces.collect(),
+        settings: (settings_of(bloom) != USUAL).then_some(SETTINGS),
     })
 }
 
@@ -146,6 +150,7 @@ pub(in crate::regions) fn changed_by(bloom: &Bloom, elements: &[&[u8]]) -> Optio
 pub(in crate::regions) struct Changed {
     /// Each with its value before.
     pub counts: Vec<(Vec<u8>, u64)>,
-    /// All that the elements need, whether it has changed or not: so they stay beside a DEL that had not seen them.
-    pub written: Vec<Vec<u8>>,
+    /// Each with the bits that the elements need, whether they have changed or not: so they stay beside a DEL that had not seen them.
+    pub pieces: Vec<(Vec<u8>, Vec<u8>)>,
+    pub settings: Option<&'static [u8]>,
 }

@@ -182,6 +182,11 @@ impl Rule for BloomFilters {
     fn sum(&self, written: Option<&[u8]>, added: Amount) -> Option<Vec<u8>> {
         decimal_sum(written, added)
     }
+    fn with_marks(&self, value: &[u8], marks: &[u8]) -> Option<Vec<u8>> {
+        let [BITS, bits @ ..] = value else { return None };
+        let kept = Vec::from_iter(bits.iter().zip(marks).map(|(bits, marks)| bits & marks));
+        (kept.len() == bits.len() && !is_zero(&kept)).then(|| [&[BITS], &kept[..]].concat())
+    }
     fn union(&self, later: &[u8], earlier: &[u8], _settings: &Settings) -> Option<Vec<u8>> {
         let is_piece = |value: &[u8]| value.first() == Some(&BITS);
         (is_piece(later) && is_piece(earlier))

@@ -5,34 +5,34 @@
 //!
 //! Invariant: a primary sends nothing before its survey has ended. It would claim changes that it may have lost.
 
-use super::directory::{each_slot, is_serving, own_slots};
-use super::{Task, clock, hello, speakers};
 use crate::env::Env;
+use crate::regions::directory::{each_slot, is_serving, own_slots};
+use crate::regions::start::SILENCE_MAX;
+use crate::regions::{Task, hello, link, positions, speakers};
 use crate::shared::Shared;
 use engine::regions::losses::Stage;
+use engine::regions::send::Progress;
 use engine::regions::{NO_REGION, SlotSet, send};
-use proto::resp::encode_command;
+use proto::resp::{Value, encode_command};
 use proto::{FeatureLevel, Slot, SlotRange, lock};
-use regions::{Region, RegionSet, Registry, Stamp};
+use regions::{Positions, Region, RegionSet, Registry, Stamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::lock_queue::Ticket;
 
-/// A survey waits so long for regions that do not answer. Choice: some round trips, and the pause between two attempts of a link.
-const SURVEY_MAX: Duration = Duration::from_secs(2);
 /// Bytes that are sent at a time, about.
 const CHUNK_BYTES: usize = 256 * 1024;
 /// After an attempt that has failed.
 const PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) fn survey_number<E: Env>(shared: &Shared<E>) -> u64 {
+pub(in crate::regions) fn survey_number<E: Env>(shared: &Shared<E>) -> u64 {
     lock(&shared.regions.survey).number
 }
 
 /// Whether all other regions have told their positions, or have had their time.
-pub(super) fn is_surveyed<E: Env>(shared: &Shared<E>) -> bool {
+pub(in crate::regions) fn is_surveyed<E: Env>(shared: &Shared<E>) -> bool {
     let Some(registry) = shared.regions.data.registry() else { return false };
     has_survey_timed_out(shared) || untold(shared, &registry).is_empty()
 }
@@ -42,11 +42,11 @@ fn has_survey_timed_out<E: Env>(shared: &Shared<E>) -> bool {
     let (now, mut survey) = (shared.env.now().mono, lock(&shared.regions.survey));
     let subject = (shared.released().term, own_slots(shared), survey.number);
     survey.last.take_if(|(last, _)| *last != subject);
-    now.since(survey.last.get_or_insert((subject, now)).1) > SURVEY_MAX
+    now.since(survey.last.get_or_insert((subject, now)).1) > SILENCE_MAX
 }
 
 /// The regions that are asked for their positions, and have not told them.
-fn untold<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
+pub(in crate::regions) fn untold<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
     let survey = lock(&shared.regions.survey);
     let has_told = |region| {
         shared.regions.with_peer(region, |peer| {
@@ -62,40 +62,20 @@ fn untold<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
         .collect()
 }
 
-/// Lets clients write once the slots that the node has lost by its restart are closed and it has the regions' time, or the other regions
-/// do not answer. A write to such a slot would stand on an old value, and one by a wrong clock would get a wrong expiry time.
-pub(super) fn end_start<E: Env>(shared: &Shared<E>) {
-    if !shared.regions.is_starting.load(Ordering::Acquire) {
-        return;
+/// Looks for a loss in the positions that a link has got with `reply`. `None`: the receiver has lapsed, and gets no batch of this slot.
+pub(in crate::regions) fn look_at<E: Env>(
+    shared: &Shared<E>,
+    route: &link::Route,
+    level: Option<FeatureLevel>,
+    (slot, theirs): (Slot, Positions),
+    reply: &Value,
+) -> Option<Progress> {
+    let (regions, progress) = (&shared.regions.data, Progress::new(theirs));
+    progress.look_for_loss(regions, slot, route.to, positions::is_partial(reply));
+    match level >= Some(FeatureLevel::BOUNDED_REGIONS) {
+        true => progress.unless_lapsed(regions, slot, route.to),
+        false => Some(progress),
     }
-    let has_links = |own: &Arc<Registry>| is_refilled(own) && !own_slots(shared).is_empty();
-    if let Some(registry) = shared.regions.data.registry().filter(has_links) {
-        if !is_serving(shared) {
-            return;
-        }
-        // Before the losses: a link notices them before it counts as told.
-        let silent = untold(shared, &registry);
-        let has_failed = |region| shared.regions.with_peer(region, |peer| !peer.error.is_empty());
-        let answering = registry.members().others.without_all(registry.paused).without_all(silent);
-        let is_over = has_survey_timed_out(shared)
-            || silent.iter().all(has_failed) && clock::is_chosen_with(shared, answering);
-        if !is_over || !shared.regions.data.losses.at(Stage::Noticed).is_empty() {
-            return;
-        }
-        if survey_number(shared) == 0 {
-            for name in silent.iter().map(|region| registry.name(region)) {
-                tracing::warn!(
-                    "Region {name} has not answered since the start. This node takes writes without knowing whether it has lost data"
-                );
-            }
-        }
-    }
-    shared.regions.is_starting.store(false, Ordering::Release);
-}
-
-/// Whether other regions refill what a node of this region has lost.
-pub(crate) fn is_refilled(registry: &Registry) -> bool {
-    registry.exchanges() && !registry.members().others.is_empty()
 }
 
 fn begin_survey<E: Env>(shared: &Shared<E>) {
@@ -105,7 +85,7 @@ fn begin_survey<E: Env>(shared: &Shared<E>) {
 }
 
 /// Takes the lost slots a step further. `handing_in`: the task that does so for closed ones.
-pub(super) async fn look<E: Env>(
+pub(in crate::regions) async fn look<E: Env>(
     shared: &Arc<Shared<E>>,
     registry: &Registry,
     handing_in: &mut Option<Task<()>>,
@@ -205,8 +185,8 @@ async fn hand_in<E: Env>(
             && let Some(&(slot, position)) = rest.split_off_first()
         {
             let Some(guard) = shared.engine.keyspace.lock(slot) else { continue };
-            let batches = send::hand_in(&shared.engine, regions, &guard, position, link)
-                .map_err(super::link::hindered)?;
+            let batches =
+                send::hand_in(&shared.engine, regions, &guard, position, link).map_err(link::hindered)?;
             let head = [b"REGION", &b"LOAD"[..], &slot.tag(), &id, b"0", b"ADOPT"];
             for batch in &batches {
                 let mut encoded = Vec::new();

@@ -30,6 +30,9 @@ impl RegionLedger {
     /// Whether the regions that are away are to lapse, or to lapse further. Once one region has begun with that, all follow.
     /// `is_full`: the node keeps too much.
     pub fn is_to_lapse(&self, members: &Members, away: RegionSet, is_full: bool) -> bool {
+        if self.has_writers() {
+            return false;
+        }
         if self.lapsed().contains_all(away) {
             return !away.is_empty() && self.unsettled() > 0;
         }
