@@ -14,7 +14,7 @@ import junit
 from suite import PORT, Results, Suite
 
 from harness import Client, check
-from harness.suites import HAPROXY
+from harness.balancer import HAPROXY
 
 VERSION = "8.0 (9bcb5c602)"
 CLASSES = re.compile(r"redis\.clients\.jedis\.(commands\.(jedis|unified\.client\.\w+)\.\w+|Pipelining|TransactionV2)(Test|IT)")

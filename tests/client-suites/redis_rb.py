@@ -11,7 +11,8 @@ from pathlib import Path
 from suite import RUN_S, Results, Suite
 
 from harness import check
-from harness.suites import HAPROXY, debian_source
+from harness.balancer import HAPROXY
+from harness.suites import debian_source
 
 VERSION, CLIENT_VERSION = "5.3.0", "0.22.2"
 MAIN = Path(__file__).resolve().with_suffix(".rb")

@@ -24,7 +24,7 @@ def check(condition: object, what: str) -> None:
         raise Failure(what)
 
 
-def wait(what: str, is_done: Callable[[], T | None], patience_s: float = PATIENCE_S) -> T:
+def wait(what: str, is_done: Callable[[], T | None], patience_s: float = PATIENCE_S, poll_s: float = POLL_S) -> T:
     """Polls until `is_done` returns a true value, and returns that value. Raises `Failure` after `patience_s`.
 
     A refused connection (`OSError`) and an error reply (`RuntimeError`) mean "not yet".
@@ -37,5 +37,5 @@ def wait(what: str, is_done: Callable[[], T | None], patience_s: float = PATIENC
                 return result
         except (OSError, RuntimeError) as error:
             last = error
-        time.sleep(POLL_S)
+        time.sleep(poll_s)
     raise Failure(f"waited {patience_s} s in vain for {what} (last: {last})")

@@ -8,11 +8,13 @@ import tempfile
 from pathlib import Path
 from typing import Self
 
+from .certificates import make_certificate
 from .checks import check, wait
 from .peers import conda_server
 from .ports import free_ports
 
 USER, PASSWORD = "backup", "password of the store"
+KEYS = {"AWS_ACCESS_KEY_ID": USER, "AWS_SECRET_ACCESS_KEY": PASSWORD}
 
 
 def minio_program() -> str | None:
@@ -32,7 +34,7 @@ class Minio:
         self.certificate.parent.mkdir()
         (self.home / "data" / "backups").mkdir(parents=True)
         if has_tls:
-            self._make_certificate()
+            make_certificate(self.certificate, self.certificate.with_name("private.key"), host)
 
     def __enter__(self) -> Self:
         self.start()
@@ -65,9 +67,3 @@ class Minio:
         check(self.process.poll() is None, f"MinIO does not start: {(self.home / 'log').read_text()}")
         with socket.socket() as probe:
             return probe.connect_ex((self.host, self.port)) == 0
-
-    def _make_certificate(self) -> None:
-        files = ["-keyout", str(self.certificate.with_name("private.key")), "-out", str(self.certificate)]
-        names = ["-subj", "/CN=store", "-addext", f"subjectAltName=IP:{self.host}", "-addext", "basicConstraints=CA:FALSE"]
-        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-        subprocess.run(["openssl", "req", "-x509", *key, *names, *files], check=True, capture_output=True)

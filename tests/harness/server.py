@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import signal
+import ssl
 import subprocess
 import tempfile
 import time
@@ -28,18 +29,21 @@ class Server:
 
     `command` is the program with its directives. Unless it names `--dir`, `--bind` or `--save`, the server has its files in
     `dir`, listens at 127.0.0.1 and has no save points. `file` is an RDB file that it loads. Its log is in `home`.
+    With `tls` its only port is `tls-port`, and `connect` and `client` use that context.
     """
 
     process: subprocess.Popen[bytes]
 
-    def __init__(self, *command: Word, port: int | None = None, file: str | None = None) -> None:
-        self.port = port or free_port()
+    def __init__(
+        self, *command: Word, port: int | None = None, file: str | None = None, tls: ssl.SSLContext | None = None
+    ) -> None:
+        self.port, self.tls = port or free_port(), tls
         self.home = tempfile.mkdtemp(prefix="shoal-server-")
         self.dir = os.path.join(self.home, "data")
         os.mkdir(self.dir)
         if file:
             shutil.copy(file, os.path.join(self.dir, "dump.rdb"))
-        self.command: list[Word] = [*command, "--port", self.port]
+        self.command: list[Word] = [*command, "--port", *((0, "--tls-port") if tls else ()), self.port]
         for name, default in (("--dir", self.dir), ("--bind", HOST), ("--save", "")):
             if name not in command:
                 self.command += [name, default]
@@ -90,11 +94,11 @@ class Server:
     # Commands.
 
     def connect(self) -> TextClient:
-        return TextClient(self.port)
+        return TextClient(self.port, tls=self.tls)
 
     def client(self, protocol: int = 2) -> Client:
         """A connection that returns replies as they are, in RESP2 or RESP3."""
-        client = Client(self.port, COMPARED_REPLY_S)
+        client = Client(self.port, COMPARED_REPLY_S, tls=self.tls)
         if protocol == 3:
             client.call("HELLO", 3)
         return client

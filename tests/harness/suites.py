@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
+from .balancer import balancer
 from .checks import check, wait
-from .client import TextClient
 from .cluster import Cluster
 from .ports import HOST, free_port
 from .resp import Word
@@ -20,8 +20,6 @@ DEBIAN = "trixie"
 DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 # Redis's default. No node fails here, and a busy machine must not make it seem so.
 NODE_TIMEOUT_MS = 15_000
-# Only root has this folder in PATH.
-HAPROXY = "/usr/sbin/haproxy"
 
 
 def run(*command: object, cwd: str | None = None, **variables: str) -> str:
@@ -112,17 +110,9 @@ def former_primary(port: int, *options: Word) -> Iterator[Server]:
 def balanced_routers(port: int, *options: Word) -> Iterator[Server]:
     """HAProxy at `port` gives connections to the three routers of one shard in turn. Yields the primary."""
     with _one_shard(free_port(), *options) as cluster:
-        lines = ["global", "maxconn 400", "nbthread 1", "listen routers", f"bind {HOST}:{port}", "balance roundrobin"]
-        lines += [f"timeout {kind} 1h" for kind in ("connect", "client", "server")]
-        lines += [f"server {node.port} {HOST}:{cluster.open_router(node)}" for node in cluster.nodes]
-        configuration = Path(cluster.nodes[0].home, "haproxy.cfg")
-        configuration.write_text("\n".join(lines) + "\n")
-        with subprocess.Popen([HAPROXY, "-f", configuration]) as balancer:
-            try:
-                wait("HAProxy to listen", lambda: TextClient(port)).close()
-                yield cluster.nodes[0]
-            finally:
-                balancer.kill()
+        routers = [f"{HOST}:{cluster.open_router(node)}" for node in cluster.nodes]
+        with balancer(port, routers):
+            yield cluster.nodes[0]
 
 
 @contextmanager

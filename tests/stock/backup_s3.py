@@ -18,9 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from harness import BINARIES, SERVER, Server, check, wait
-from harness.minio import PASSWORD, USER, Minio, minio_program
+from harness.minio import KEYS, PASSWORD, USER, Minio, minio_program
 
-KEYS = {"AWS_ACCESS_KEY_ID": USER, "AWS_SECRET_ACCESS_KEY": PASSWORD}
 # More than one page of a list.
 OBJECTS = 1100
 

@@ -9,15 +9,13 @@ Each round has new connections and new names. A primary and its replica are meas
 import argparse
 import itertools
 import random
-import statistics
 import time
-from pathlib import Path
 
 from harness import SERVER, Server, check, wait
+from harness.memory import MIB, describe, is_level, resident_bytes
 from harness.ports import HOST
 from harness.resp import Word
 
-MIB = 1 << 20
 # The last quarter of the run may take so much more than the second. A leak of 100 bytes in each round would pass it in an hour.
 GROWTH_MAX = 3 * MIB
 SAMPLES = 120
@@ -65,11 +63,6 @@ def run_round(primary: Server, number: int, draw: random.Random) -> None:
             client.call(*words)
 
 
-def resident_bytes(server: Server) -> int:
-    status = Path(f"/proc/{server.process.pid}/status").read_text()
-    return int(status.split("RssAnon:")[1].split()[0]) << 10
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=60)
@@ -86,13 +79,11 @@ def main() -> None:
                 time.sleep(0.02)
             samples["primary"].append(resident_bytes(primary))
             samples["replica"].append(resident_bytes(replica))
-        rounds, part = next(numbers), SAMPLES // 4
+        rounds = next(numbers)
         check(primary.info("evicted_keys") != "0", "the cache was never full")
-        starts = range(0, SAMPLES, part)
-        quarters = {role: [statistics.median(own[at : at + part]) for at in starts] for role, own in samples.items()}
-        for role, own in quarters.items():
-            print(f"{role}: {', '.join(f'{size / MIB:.1f}' for size in own)} MiB in the quarters of {rounds} rounds")
-        check(all(own[3] <= own[1] + GROWTH_MAX for own in quarters.values()), "memory has not reached a plateau")
+        for role, own in samples.items():
+            print(f"{role}: {describe(own)} of {rounds} rounds")
+        check(all(is_level(own, GROWTH_MAX) for own in samples.values()), "memory has not reached a plateau")
 
 
 main()
