@@ -43,6 +43,8 @@ pub struct Options {
 struct Region {
     name: String,
     primaries: Primaries,
+    /// All its links were online when the check began.
+    is_linked: bool,
 }
 
 struct Check<'a> {
@@ -117,7 +119,10 @@ impl Check<'_> {
             Ok((status, _)) if ["filling", "behind"].contains(&status.state.as_str()) => {
                 self.give_up(name, &format!("it is {}", status.state))
             }
-            Ok((_, primaries)) => self.regions.push(Region { name: name.into(), primaries }),
+            Ok((status, primaries)) => {
+                let is_linked = status.links.iter().all(|link| link.state == "online");
+                self.regions.push(Region { name: name.into(), primaries, is_linked });
+            }
         }
     }
 
@@ -190,6 +195,10 @@ impl Check<'_> {
         // The repair would win against the writes that such a region has not sent yet.
         if self.given_up > 0 {
             return leave_all("a region cannot be compared");
+        }
+        // It would also win against what a resync is about to bring, or against the operator's choice in a link that has stopped.
+        if !self.regions.iter().all(|region| region.is_linked) {
+            return leave_all("a link is not online. See region status");
         }
         let chosen = self.regions.iter().position(|region| region.name == chosen).expect("none is given up");
         match self.connect(owners).and_then(|mut peers| repair(&mut peers, chosen, different, self.patience))

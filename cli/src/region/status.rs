@@ -38,7 +38,7 @@ pub struct Link {
     pub name: String,
     number: i64,
     pub address: String,
-    state: String,
+    pub state: String,
     lag_ms: i64,
     missing_ms: i64,
     rtt_ms: i64,

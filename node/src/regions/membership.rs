@@ -4,7 +4,7 @@ use super::directory::{self, call, is_serving, open_own, own_addresses, own_slot
 use super::hello::{self, Greeting};
 use super::older::upgrade;
 pub use super::wait::wait;
-use super::{caches, registry, room, speakers};
+use super::{caches, registry, room, speakers, status};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
@@ -356,6 +356,11 @@ async fn drain<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(
     for _ in 0..DRAIN_STEPS {
         if shared.regions.data.registry().is_some_and(|own| own.is_copy()) {
             return Err("ERR This is a copy of the region. REGION DETACH makes it a plain server".into());
+        }
+        for other in registry.members().others.iter() {
+            if let count @ 1.. = status::slots_stopped(shared, other) {
+                return Err(format!("ERR {}", status::stop_text(registry, other, count)));
+            }
         }
         let now = shared.env.now().mono;
         let mut is_drained = own_slots(shared).is_empty()

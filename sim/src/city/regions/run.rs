@@ -329,15 +329,23 @@ impl Director<'_, '_> {
         }
         // Its client has its last replies by then.
         self.pass(100, || false);
-        self.world.tally.doubt(region);
+        self.doubt_restored(region);
         for host in self.hosts[region].clone() {
             self.sim.bounce(name(host));
         }
     }
 
+    fn doubt_restored(&self, region: usize) {
+        self.world.tally.doubt(region);
+        if self.plan.regions.iter().any(|other| other.skew_ms > self.plan.regions[region].skew_ms + 1000) {
+            self.world.tally.doubt_order(region);
+        }
+    }
+
     fn doubt_if_async(&self, region: usize) {
-        let is_async = self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0;
-        if is_async || self.plan.has_snapshots_only(region) {
+        if self.plan.has_snapshots_only(region) {
+            self.doubt_restored(region);
+        } else if self.plan.durability == Durability::Async && self.plan.regions[region].shards > 0 {
             self.world.tally.doubt(region);
         }
     }

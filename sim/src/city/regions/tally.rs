@@ -62,6 +62,8 @@ pub struct Tally {
     additions: RefCell<Vec<Addition>>,
     /// So many of the first additions were made before all regions confirmed what they had.
     confirmed: Cell<usize>,
+    /// Regions that have lost data while their clocks were off, each with the number of additions until then.
+    restarts: RefCell<Vec<(usize, usize)>>,
     pub is_paused: Cell<bool>,
     pub busy: Cell<usize>,
 }
@@ -82,6 +84,11 @@ impl Tally {
         for addition in &mut self.additions.borrow_mut()[self.confirmed.get()..] {
             addition.is_acknowledged &= addition.region != region;
         }
+    }
+
+    /// The next pushes of a region may be earlier, by its own clock, than those that it has lost.
+    pub fn doubt_order(&self, region: usize) {
+        self.restarts.borrow_mut().push((region, self.count()));
     }
 
     /// Makes the large collections in a region. Their elements are negative, and those of clients are not.
@@ -172,7 +179,13 @@ impl Tally {
         if indexes.len() < elements.len() {
             return Err(format!("{key} has an element twice"));
         }
-        for addition in all.iter().filter(|addition| addition.key == key) {
+        for (number, addition) in all.iter().enumerate() {
+            for (region, _) in self.restarts.borrow().iter().filter(|(_, count)| *count == number) {
+                last[*region] = None;
+            }
+            if addition.key != key {
+                continue;
+            }
             let index = indexes.remove(&addition.number);
             if addition.is_acknowledged && index.is_none() {
                 return Err(format!(
