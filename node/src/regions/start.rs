@@ -66,6 +66,9 @@ impl Hold {
         if !self.has_timed_out(shared) && !has_all || !regions.losses.at(Stage::Noticed).is_empty() {
             return false;
         }
+        if answering.without_all(awaited) != registry.members().others {
+            regions.note_unsure();
+        }
         for name in silent.iter().map(|region| registry.name(region)) {
             if older::mend::survey_number(shared) == 0 {
                 tracing::warn!(

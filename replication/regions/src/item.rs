@@ -87,7 +87,8 @@ pub(crate) struct Item {
     pub counter: Option<Box<Counter>>,
     /// The change that has made the version, where later changes hide it. Only slots with writers keep it. See [`Item::made_at`].
     pub origin: Stamp,
-    /// Of a whole value: its last change by a command or by expiry, where later ones only send it again or recall it. As with `origin`.
+    /// Of a whole value: its last change by a command or by expiry, where later ones only send it again or recall it.
+    /// Of an item with a new time: the write of its value. Only slots with writers keep it.
     pub edited: Option<Stamp>,
 }
 

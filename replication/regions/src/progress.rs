@@ -31,6 +31,10 @@ pub(crate) struct Progress {
     has_given: bool,
     /// `None`: the slot follows R28 and R30 instead, for the sake of an older release.
     pub writers: Option<Box<Writers>>,
+    /// The slot's other copies have not been told of a change of them.
+    pub has_edited_writers: bool,
+    /// The last sender whose confirmed writer was found there. It spares each batch two misses of the processor's cache.
+    pub steady_sender: Option<(Region, WriterId)>,
 }
 
 impl Progress {
@@ -99,11 +103,19 @@ impl Progress {
     }
     /// Then the region's position stands still: that of an earlier writer could hide this one's changes.
     pub fn has_pending_writer(&self, region: Region) -> bool {
-        self.writers.as_ref().is_some_and(|writers| writers.lineages.of(region).pending.is_some())
+        !self.is_steady(region)
+            && self.writers.as_ref().is_some_and(|writers| writers.lineages.of(region).pending.is_some())
+    }
+    fn is_steady(&self, region: Region) -> bool {
+        self.steady_sender.is_some_and(|(sender, _)| sender == region)
     }
     /// How far the slot has got the changes of the writer whose batches it takes.
     pub fn received_until(&self, region: Region) -> Stamp {
-        let lineage = self.writers.as_ref().map(|writers| writers.lineages.of(region));
+        let lineage = self
+            .writers
+            .as_ref()
+            .filter(|_| !self.is_steady(region))
+            .map(|writers| writers.lineages.of(region));
         let pending = lineage.and_then(|lineage| Some(lineage.until(lineage.pending?)));
         self.positions.of(region).max(pending.unwrap_or_default())
     }

@@ -428,6 +428,14 @@ impl Sieve<'_> {
                 };
             let is_void = is_void || !is_new && item.version.is_revived();
             self.keep_new_increments(&mut item, (part, is_new, is_void), record, values)?;
+            // A new time does not bring back the value that this slot had.
+            if let (Part::Item(kind), Some(value), Some(own)) = (part, theirs.items.get(name), &item.value)
+                && is_new
+                && record.is_none()
+                && item.retimed_write().is_some_and(|write| self.of(write) == Presence::Present)
+            {
+                item.value = Some(values.with_time_of(kind, Some(value), own));
+            }
             if is_new || item.counter.is_some() {
                 news.push((address, item));
             }

@@ -111,13 +111,11 @@ impl SlotLedger {
         if self.ledger.evicted.has_edits() {
             self.ledger.evicted.forget_edits();
         }
-        if let Some(writers) = &mut self.ledger.progress.writers {
-            writers.is_edited = false;
-        }
+        self.ledger.progress.has_edited_writers = false;
     }
 
     fn edited_writers(&self) -> Option<&Writers> {
-        self.ledger.progress.writers.as_deref().filter(|writers| writers.is_edited)
+        self.ledger.progress.writers.as_deref().filter(|_| self.ledger.progress.has_edited_writers)
     }
 
     fn write_changes(&self, bytes: &mut Vec<u8>) {
@@ -185,7 +183,11 @@ impl SlotLedger {
                 PLACE => self.extras.lists.read_edit(&mut input)?,
                 HIDDEN if self.ledger.evicted.read_edit(&mut input)? => {}
                 HIDDEN => self.extras.hidden.read_edit(&mut input)?,
-                WRITERS => self.ledger.progress.writers = Some(Box::new(Writers::read(&mut input)?)),
+                WRITERS => {
+                    let progress = &mut self.ledger.progress;
+                    (progress.writers, progress.steady_sender) =
+                        (Some(Box::new(Writers::read(&mut input)?)), None);
+                }
                 FILLED => self.is_filled = true,
                 _ => return Err(Damaged),
             }

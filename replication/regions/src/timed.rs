@@ -36,6 +36,12 @@ fn value_ms(version: Version) -> Option<i64> {
 }
 
 impl Item {
+    /// Of an item that has got a new time: the write of its value. `None`: it has none, or that is not known.
+    pub(crate) fn retimed_write(&self) -> Option<Stamp> {
+        let write = if value_ms(self.version).is_none() { Some(Stamp::default()) } else { self.edited };
+        write.filter(|_| self.version.is_retimed())
+    }
+
     /// Whether its last change is its removal by its own time. That has its own stamp for [`Item::expired`].
     pub(crate) fn has_run_out(&self) -> bool {
         self.expired
@@ -56,8 +62,10 @@ impl Write<'_> {
     pub fn retime(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         let (address, stamp) = (Address::item(key, kind, name), self.stamp());
         self.values.set(key, kind, name, value);
-        let values = &*self.values;
+        let (values, has_writers) = (&*self.values, self.ledger.has_writers());
         self.ledger.change(address, |item| {
+            let written = item.edited.filter(|_| item.version.is_retimed()).unwrap_or(item.version.stamp);
+            item.edited = has_writers.then_some(written);
             item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
             (item.version, item.is_written, item.expired) =
                 (retimed(stamp, value_ms(item.version)), true, None);

@@ -29,8 +29,6 @@ pub(crate) struct Writers {
     pub fully_synced: RegionSet,
     /// An operator has chosen the data of these regions wherever the merge cannot decide.
     pub yields_to: RegionSet,
-    /// The slot's other copies have not been told of a change.
-    pub is_edited: bool,
 }
 
 /// What a slot with writers tells a new connection beside its positions.
@@ -85,7 +83,7 @@ impl RegionLedger {
         let mut writers = self.progress.writers.take().map_or_else(|| Writers::new(me), |own| *own);
         // The ledger may be that of the region from which this one was filled.
         let (is_own, position) = (writers.me == me, self.progress.positions().of(me));
-        writers = Writers { lineages: writers.lineages, is_edited: true, ..Writers::new(me) };
+        writers = Writers { lineages: writers.lineages, ..Writers::new(me) };
         let lineage = writers.lineage(me);
         match is_own {
             true => lineage.advance(lineage.accepted(), clock),
@@ -93,6 +91,7 @@ impl RegionLedger {
         }
         lineage.begin(id, clock);
         self.progress.writers = Some(Box::new(writers));
+        (self.progress.has_edited_writers, self.progress.steady_sender) = (true, None);
         self.progress.begin(id);
     }
 
@@ -158,9 +157,8 @@ impl RegionLedger {
 
 impl RegionLedger {
     pub(crate) fn writers_mut(&mut self) -> &mut Writers {
-        let writers = self.progress.writers.as_mut().expect("a writer has begun");
-        writers.is_edited = true;
-        writers
+        (self.progress.has_edited_writers, self.progress.steady_sender) = (true, None);
+        self.progress.writers.as_mut().expect("a writer has begun")
     }
 
     /// The changes of this process are above this stamp.
@@ -277,12 +275,19 @@ impl RegionLedger {
 
     /// Whether a batch is of the writer that this slot has sent its last resync, and follows the resync of its region.
     pub(crate) fn accepts(&self, batch: &Batch) -> bool {
+        if self.progress.steady_sender == Some((batch.from, batch.writer)) {
+            return self.is_synced_with(batch.from);
+        }
         let lineage = self.progress.writers.as_ref().map(|writers| writers.lineages.of(batch.from));
         lineage.map(Lineage::accepted).unwrap_or_default() == batch.writer && self.is_synced_with(batch.from)
     }
 
     /// Takes what a report says of writers. True: its sender is pending, so that is all.
     pub(crate) fn take_writers_report(&mut self, batch: &Batch, report: &Report) -> bool {
+        let sender = Some((batch.from, batch.writer));
+        if report.lineages.is_empty() && self.progress.steady_sender == sender {
+            return false;
+        }
         for (region, theirs) in report.lineages.iter() {
             let mut own = self.lineage_now(region);
             let is_pending = region == batch.from && theirs.confirmed != batch.writer;
@@ -303,6 +308,8 @@ impl RegionLedger {
             .is_some_and(|own| own.lineages.of(batch.from).confirmed != batch.writer);
         if is_pending {
             self.writers_mut().lineage(batch.from).advance(batch.writer, report.positions.of(batch.from));
+        } else if !self.progress.has_pending_writer(batch.from) {
+            self.progress.steady_sender = sender;
         }
         is_pending
     }
@@ -318,7 +325,6 @@ impl Writers {
             lacks_keys: false,
             fully_synced: none,
             yields_to: none,
-            is_edited: false,
         }
     }
 

@@ -30,6 +30,8 @@ pub(crate) enum Note {
     HasItems,
     /// The item was written or removed.
     Written(Range<usize>),
+    /// The item was removed, and its key stays.
+    Gone(Range<usize>),
     /// Follows its [`Note::Written`]: it was removed since its own time had come.
     RunOut(Range<usize>),
     /// The item was written or removed, unless it still has this value.

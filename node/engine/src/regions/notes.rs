@@ -54,6 +54,14 @@ impl Keys<'_> {
         }
     }
 
+    /// These items are removed before those that are noted later. The key does not go with them.
+    pub(crate) fn note_gone<N: AsRef<[u8]>>(&mut self, key: &[u8], names: impl IntoIterator<Item = N>) {
+        for name in names.into_iter().take_while(|_| self.regions.is_some()) {
+            let name = self.effects.notes.keep(name.as_ref());
+            self.effects.notes.add(key, Note::Gone(name));
+        }
+    }
+
     /// The time of these items has come, and they are removed.
     pub(crate) fn note_run_out(&mut self, key: &[u8], names: &[Vec<u8>]) {
         self.note_written(key, names);

@@ -378,6 +378,9 @@ impl<'a> Recorder<'a> {
             {
                 self.write().set_bits(key, kind, *bits, &string[bits.bytes()]);
             }
+            if let Note::Gone(name) = &noted.note {
+                self.write().remove(key, kind, &bytes[name.clone()]);
+            }
             if let Note::Marked(name, bits) = &noted.note {
                 self.write().mark(key, kind, &bytes[name.clone()], &bytes[bits.clone()]);
             }

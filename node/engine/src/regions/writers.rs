@@ -8,13 +8,15 @@ use proto::{Slot, SplitMix, lock};
 use regions::{Region, RegionSet, WriterId};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// See the module's head.
 #[derive(Default)]
 pub(super) struct Writers {
     /// The ids of writers are drawn from it.
     seed: AtomicU64,
+    /// The node has begun to take writes without all resyncs.
+    is_unsure: AtomicBool,
     /// Resyncs that were merged since the start, and the full ones among them.
     resyncs: AtomicU64,
     full_resyncs: AtomicU64,
@@ -90,6 +92,20 @@ impl Regions {
     /// At the start of a process. No other process may have the same number.
     pub fn seed_writers(&self, random: u64) {
         self.writers.seed.store(random, Relaxed);
+    }
+
+    /// The node takes writes from now on, and some region has not told it what it has lost.
+    pub fn note_unsure(&self) {
+        self.writers.is_unsure.store(true, Relaxed);
+    }
+
+    /// The least sequence number for a new entry of a stream. Entries that the slot has lost may have the usual ones.
+    pub(super) fn sequence_min(&self, slot: Slot) -> u64 {
+        /// Choice: no process adds so many entries in one millisecond, and the ids stay exact as floats.
+        const BITS: u32 = 24;
+        let is_unsure = self.writers.is_unsure.load(Relaxed)
+            && self.cell_to_use(slot).ledger.as_ref().is_some_and(|own| own.ledger.is_pending());
+        if is_unsure { (1 + self.writers.seed.load(Relaxed) % (1 << BITS)) << BITS } else { 0 }
     }
 
     /// A slot that is being filled begins its writer afterwards.

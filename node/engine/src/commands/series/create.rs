@@ -71,11 +71,11 @@ fn alter(cx: &mut Cx) -> Result<(), Error> {
     let old = peek(cx.keys, key).map(Series::options);
     let options = parse_options(words, old.clone().unwrap_or_default())?;
     let old = old?;
-    set(cx, options, labels);
-    // Other regions must not apply one retention to the samples of another, so with a new one they get the whole value.
-    if options.retention_ms == old.retention_ms {
-        cx.keys.note_described(key);
+    if options.retention_ms != old.retention_ms {
+        cx.keys.will_change_retention(key, options.retention_ms);
     }
+    set(cx, options, labels);
+    cx.keys.note_described(key);
     cx.keys.changed(key, notify::MODULE, "ts.alter");
     cx.out.ok();
     Ok(())

@@ -245,3 +245,58 @@ fn a_restored_region_pushes_behind_what_it_has_lost() {
     world.settle("");
     assert_eq!(world.run(1, "LINDEX l -1"), "$1\r\nc\r\n");
 }
+
+#[test]
+fn a_new_time_in_a_restored_region_keeps_the_value_that_it_has_lost() {
+    for is_settled in [false, true] {
+        for (later, own, value) in [
+            ("HSET k f 7", "PING", "7"),
+            ("HINCRBY k f 2", "HINCRBY k f 4", "7"),
+            ("HSET k f 2", "HSET k f 7", "7"),
+        ] {
+            let mut world = World::new(2);
+            world.run(0, "HSET k f 1");
+            if is_settled {
+                world.settle("");
+            }
+            let file = world.save(0);
+            world.settle("");
+            world.run(1, later);
+            world.settle("");
+            world.restore(0, file);
+            world.run(0, own);
+            world.run(0, "HEXPIRE k 900 FIELDS 1 f");
+            world.settle(later);
+            assert_eq!(world.run(1, "HGET k f"), format!("$1\r\n{value}\r\n"), "{later}, {is_settled}");
+            assert_eq!(world.run(1, "HTTL k FIELDS 1 f"), "*1\r\n:900\r\n");
+        }
+    }
+}
+
+#[test]
+fn a_region_that_writes_before_its_resync_gives_no_id_of_a_stream_twice() {
+    let mut world = World::new(2);
+    world.run(0, "XADD x 5-* f a");
+    let file = world.save(0);
+    world.run(0, "XADD x 5-* f b");
+    world.settle("");
+    world.restore(0, file);
+    world.regions(0).note_unsure();
+    world.run(0, "XADD x 5-* f c");
+    world.settle("");
+    assert_eq!([world.run(1, "XLEN x"), world.run(0, "XADD x 6-* f d")], [":3\r\n", "$3\r\n6-0\r\n"]);
+}
+
+#[test]
+fn a_new_retention_in_a_restored_region_keeps_the_samples_that_it_has_lost() {
+    let mut world = World::new(2);
+    world.run(0, "TS.ADD k 1 1");
+    world.settle("");
+    let file = world.save(0);
+    world.run(1, "TS.ADD k 2 1");
+    world.settle("");
+    world.restore(0, file);
+    world.run(0, "TS.ALTER k RETENTION 1000");
+    world.settle("");
+    assert!(world.run(1, "TS.RANGE k - +").starts_with("*2\r\n"));
+}

@@ -46,6 +46,19 @@ impl Keys<'_> {
         names.into_iter().for_each(|names| self.note_written(key, names));
     }
 
+    /// Other regions must not apply one retention to the samples of another. So they get the samples that go, then the retention, and
+    /// then all that stay.
+    pub(crate) fn will_change_retention(&mut self, key: &[u8], retention_ms: u64) {
+        let Some(series) = self.noted_series(key) else { return };
+        let (gone, all) = (passed(series, 0, Some(retention_ms)), names_between(series, 0, u64::MAX));
+        self.note_gone(key, &gone);
+        match retention_ms {
+            0 => self.note_gone(key, [RETENTION]),
+            _ => self.note_written(key, [RETENTION]),
+        }
+        self.note_written(key, &all[gone.len()..]);
+    }
+
     /// [`Series::remove`], of a series that was found.
     pub(crate) fn remove_samples(&mut self, key: &[u8], from: u64, to: u64) -> (usize, Compactions) {
         let names = self.noted_series(key).map(|series| names_between(series, from, to));

@@ -20,6 +20,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub(crate) struct StreamNotes<'k> {
     key: &'k [u8],
     me: u8,
+    /// See [`crate::regions::Regions::sequence_min`].
+    sequence_min: u64,
     /// A copy of the hidden items that the command needs.
     hidden: BTreeMap<Vec<u8>, Vec<u8>>,
     edits: Vec<Edit>,
@@ -82,7 +84,8 @@ impl<'k> StreamNotes<'k> {
             (members.me.number(), items.map(|(name, value)| (name.to_vec(), value.to_vec())).collect())
         });
         let Some((me, hidden)) = copy else { return Ok(None) };
-        let mut notes = StreamNotes { key, me, hidden, edits: Vec::new(), added: 0 };
+        let sequence_min = keys.regions.map_or(0, |regions| regions.sequence_min(proto::Slot::of_key(key)));
+        let mut notes = StreamNotes { key, me, sequence_min, hidden, edits: Vec::new(), added: 0 };
         notes.take_earlier(keys);
         match held::<Stream>(keys, key)? {
             // The ledger may still have the items of a stream that has just expired.
@@ -112,7 +115,7 @@ impl<'k> StreamNotes<'k> {
 
     /// The first id from this one on that ends in the number of this region.
     pub fn own_id_from(&self, id: StreamId) -> Option<StreamId> {
-        let me = u64::from(self.me);
+        let (me, id) = (u64::from(self.me), StreamId::new(id.ms, id.seq.max(self.sequence_min)));
         match id.seq.checked_add(me.wrapping_sub(id.seq) % u64::from(Region::COUNT)) {
             Some(seq) => Some(StreamId::new(id.ms, seq)),
             None => Some(StreamId::new(id.ms.checked_add(1)?, me)),
