@@ -24,7 +24,7 @@ fn it_tells_its_version_and_how_it_is_called() {
     let version = String::from_utf8(run(&["--version"]).stdout).unwrap();
     assert!(version.starts_with("Redis server v=8.8.0 sha="), "{version}");
     assert!(version.contains(&format!("(Shoal {})", env!("CARGO_PKG_VERSION"))), "{version}");
-    assert!(version.contains(" commit=") && version.ends_with(" feature-level=9\n"), "{version}");
+    assert!(version.contains(" commit=") && version.ends_with(" feature-level=10\n"), "{version}");
     let help = String::from_utf8(run(&["--help"]).stdout).unwrap();
     let (usage, options) = help.split_once("\nOptions:").unwrap();
     assert!(usage.starts_with("Usage: shoal-server"));

@@ -21,7 +21,7 @@ fn rename_over_a_broken_connection(source_decides: bool, expected: &str) {
         shards.reverse();
     }
     let [(source, old), (target, new)] = shards;
-    source.waits_for("cluster_feature_level", "9");
+    source.waits_for("cluster_feature_level", "10");
     let relay = Relay::start(target.server.port, Duration::ZERO);
     announce(target, relay.port, source);
     let router = source.open_router();

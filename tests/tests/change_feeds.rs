@@ -39,7 +39,7 @@ fn waits_for_state(server: &Server, words: &str) {
 
 fn cluster(layout: Cluster<'_>, feeds: &str) -> Vec<ClusterNode> {
     let nodes = layout.start();
-    nodes[0].waits_for("cluster_feature_level", "9");
+    nodes[0].waits_for("cluster_feature_level", "10");
     assert_eq!(set_feeds(&mut nodes[0].client(), feeds), "OK");
     nodes
 }

@@ -14,7 +14,7 @@ fn cluster() -> Vec<ClusterNode> {
         .witnesses(1)
         .args(&["--durability", "in-sync", "--appendonly", "yes"])
         .start();
-    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "9"));
+    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "10"));
     for (node, key) in nodes.iter().zip(["b", "a"]) {
         eventually("the replica is in sync", || node.client().info("in_sync_copies") == "2");
         node.insist(&format!("SET {key} 100"));

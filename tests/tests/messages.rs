@@ -17,7 +17,7 @@ fn next_text(client: &mut Client) -> Vec<u8> {
 }
 
 fn all_read_pieces(nodes: &[ClusterNode]) {
-    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "9"));
+    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "10"));
 }
 
 #[test]

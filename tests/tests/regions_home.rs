@@ -353,6 +353,20 @@ fn a_lost_home_is_replaced() {
 }
 
 #[test]
+fn a_former_home_that_starts_with_its_old_value_writes_nothing() {
+    let [mut eu, us] = regions::start(&["--region-home", "n eu", "--router-hold", "300"]);
+    [&us, &eu].iter().for_each(|server| set_homes(server, "n us"));
+    assert_eq!(tests::wait_for("it has moved", || us.client().call("INCR n").as_int()), 1);
+    eu.shut_down("SAVE");
+    eu.start_again();
+    wait_for_link(&eu, "us", "online");
+    assert!(eu.run("INCR n").starts_with("HOMEDOWN"));
+    assert_eq!(us.run("INCR n"), "2");
+    set_homes(&eu, "n us");
+    assert_eq!(tests::wait_for("it forwards again", || eu.client().call("INCR n").as_int()), 3);
+}
+
+#[test]
 fn a_forwarded_command_waits_until_the_regions_agree() {
     let [eu, us, asia] = regions::start(&["--region-home", "n eu"]);
     settle(&[&eu, &us, &asia], 2);

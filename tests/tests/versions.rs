@@ -57,10 +57,10 @@ fn both_programs_and_info_name_the_same_commit() {
     let server = Server::shoal(ARGS);
     let [version, commit, sha] =
         ["shoal_version", "shoal_commit", "redis_git_sha1"].map(|name| server.info(name));
-    assert_eq!(server.info("shoal_feature_level"), "9");
+    assert_eq!(server.info("shoal_feature_level"), "10");
     let line = version_of(shoal_binary());
     assert!(line.contains(&format!(" sha={sha}:0 ")), "{line}");
-    assert!(line.ends_with(&format!("(Shoal {version}) commit={commit} feature-level=9\n")), "{line}");
+    assert!(line.ends_with(&format!("(Shoal {version}) commit={commit} feature-level=10\n")), "{line}");
     assert_eq!(version_of(&shoal_cli_binary()), format!("shoal-cli {version} (commit {commit})\n"));
     if Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(".git").exists()
         && option_env!("SHOAL_COMMIT").is_none()
@@ -72,7 +72,7 @@ fn both_programs_and_info_name_the_same_commit() {
 #[test]
 fn the_nodes_of_a_cluster_know_what_each_runs() {
     let nodes = Cluster::new().shards(3).start();
-    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "9"));
+    nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "10"));
     let [version, commit] = ["shoal_version", "shoal_commit"].map(|name| nodes[1].server.info(name));
     let seen = ["version", "commit"].map(|name| seen_by(&nodes[0].server, &nodes[1].id, name).unwrap());
     assert_eq!(seen, [&*version, &*commit]);
@@ -92,7 +92,7 @@ fn a_primary_with_a_level_is_not_taken_for_an_old_one_by_its_error() {
     nodes[1].client().ok("CLUSTER ADDSLOTSRANGE 8192 16383");
     nodes[1].meet(&nodes[0]);
     for (field, value) in
-        [("cluster_known_nodes", "2"), ("cluster_state", "ok"), ("cluster_feature_level", "9")]
+        [("cluster_known_nodes", "2"), ("cluster_state", "ok"), ("cluster_feature_level", "10")]
     {
         nodes.iter().for_each(|node| node.waits_for(field, value));
     }
@@ -104,13 +104,13 @@ fn a_primary_with_a_level_is_not_taken_for_an_old_one_by_its_error() {
 fn a_primary_and_its_replica_know_each_others_level() {
     let (primary, replica) = (Server::shoal(ARGS), Server::shoal(ARGS));
     replicate(&replica, &primary);
-    assert_eq!(replica.info("shoal_primary_feature_level"), "9");
-    assert_eq!(primary.info("shoal_replicas_feature_level"), "9");
+    assert_eq!(replica.info("shoal_primary_feature_level"), "10");
+    assert_eq!(primary.info("shoal_replicas_feature_level"), "10");
     let mut without_level = primary.client();
     without_level.send(&["PSYNC", "?", "-1"]).unwrap();
     eventually("the lowest level counts", || primary.info("shoal_replicas_feature_level") == "0");
     drop(without_level);
-    eventually("the replica is forgotten", || primary.info("shoal_replicas_feature_level") == "9");
+    eventually("the replica is forgotten", || primary.info("shoal_replicas_feature_level") == "10");
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_replica_with_a_level_needs_no_capa() {
     let mut link = primary.client();
     link.ok("REPLCONF capa psync2 capa shoal");
     assert!(link.call("REPLCONF shoal-level 0").is_error());
-    assert_eq!(link.run("REPLCONF shoal-level 10"), "9");
+    assert_eq!(link.run("REPLCONF shoal-level 11"), "10");
     assert!(link.run("PSYNC ? -1").starts_with("FULLRESYNC"));
 }
 
@@ -185,7 +185,7 @@ fn an_earlier_release_in_another_region_is_known_by_its_level() {
     let (eu, mut us) = (Server::shoal(args), Server::start_binary(&earlier_release(), args));
     regions::unite(&[&eu, &us]);
     let (before, old_level) = (earlier_release(), level_of(&us));
-    for (program, level) in [(&*before, &*old_level), (shoal_binary(), "9"), (&*before, &*old_level)] {
+    for (program, level) in [(&*before, &*old_level), (shoal_binary(), "10"), (&*before, &*old_level)] {
         us.shut_down("SAVE");
         us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));

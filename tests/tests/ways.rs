@@ -62,7 +62,7 @@ impl Way {
 fn each_way_is_logged_counted_and_monitored_once() {
     let args = ["--slowlog-log-slower-than", "0", "--commandlog-reply-larger-than", "90000"];
     let nodes = Cluster::new().shards(2).args(&args).start();
-    nodes[0].waits_for("cluster_feature_level", "9");
+    nodes[0].waits_for("cluster_feature_level", "10");
     let (server, router) = (&nodes[0].server, nodes[0].open_router());
     for way in ways() {
         way.prepare(server);

@@ -178,7 +178,7 @@ fn a_change_that_a_serving_primary_has_not_confirmed_is_not_ok() {
 #[test]
 fn a_flush_divides_no_transaction() {
     let routers = Routers::start();
-    routers.nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "9"));
+    routers.nodes.iter().for_each(|node| node.waits_for("cluster_feature_level", "10"));
     let (mut writer, mut flusher) = (routers.client(0), routers.client(1));
     assert_eq!(flusher.run("FLUSHALL NOW"), "ERR syntax error");
     for round in 0..100 {

@@ -109,7 +109,14 @@ pub fn pause(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
 }
 
 pub fn resume(primaries: &Primaries, name: &str, out: &Output) -> Result<()> {
+    let is_own = Status::of_those_that_answer(primaries)?.0.name == name;
     change(primaries, &["REGION", "RESUME", name])?;
+    if is_own {
+        let text = format!(
+            "This copy asks to be region {name}. It stays a copy if the other process still runs: see region status."
+        );
+        return done(name, text, out);
+    }
     done(name, format!("This region sends to {name} again."), out)
 }
 

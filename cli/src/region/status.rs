@@ -154,7 +154,7 @@ impl Status {
         }
         match state.as_str() {
             "behind" => out.warn("This region lacks changes that the others count on. Let it leave, empty it, and join again."),
-            "copy" => out.warn("This is a copy of the region, which runs elsewhere. `region detach` lets it take writes of its own."),
+            "copy" => out.warn("This is a copy of the region, which has run elsewhere. `region detach` makes it a plain server. If the other process is gone for good, `region resume` with its own name lets it take that place."),
             _ => {}
         }
     }

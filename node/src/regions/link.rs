@@ -9,7 +9,7 @@ use super::handshake::Handshake;
 use super::older::{mend, upgrade};
 use super::reports::Reports;
 use super::state::beats::{Answer, Cache};
-use super::{SILENCE, caches, clock, fill, hello, positions, status};
+use super::{SILENCE, caches, clock, fill, hello, positions, status, takeover};
 use crate::env::Env;
 use crate::peer::{Connection, LinkEnd};
 use crate::persist::slot_copy::RESTORED_BYTES_PER_S;
@@ -632,6 +632,9 @@ impl<E: Env> Link<E> {
         let is_new = self.shared.regions.with_peer(self.route.to, |peer| {
             std::mem::replace(&mut peer.has_other_homes, differs) != differs
         });
+        if let Some(homes) = homes.as_text().filter(|_| differs) {
+            takeover::note_difference(&self.shared, self.route.to, homes);
+        }
         if differs && is_new {
             tracing::warn!(
                 "The node at {} of another region has another region-home than this one",

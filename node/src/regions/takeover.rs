@@ -8,6 +8,7 @@
 use super::directory::{call, each_slot, own_slots};
 use super::{hello, wait};
 use crate::config::NodeSettings;
+use crate::config::bytes::to_bytes;
 use crate::env::Env;
 use crate::peer::Connection;
 use crate::peer::primaries::field;
@@ -63,6 +64,20 @@ pub(crate) fn note_change<E: Env>(shared: &Shared<E>, next: &NodeSettings) {
     if former.engine.region_homes != next.engine.region_homes {
         let is_member = |name: &str| member(shared, name).is_some();
         shared.regions.data.takeovers.begin(&former.engine, &next.regions.homes, is_member);
+        shared.regions.homes_changed.notify_one();
+    }
+}
+
+/// Another region has named other `homes`. A node that has started with an outdated `region-home` is not to write the keys that it claims.
+pub(super) fn note_difference<E: Env>(shared: &Shared<E>, region: Region, homes: &str) {
+    let Some(registry) = shared.regions.data.registry() else { return };
+    let words = Vec::from_iter(homes.split_whitespace());
+    let pairs = words.as_chunks().0.iter().map(|[pattern, home]| (to_bytes(pattern), home.to_string()));
+    if shared.regions.data.takeovers.contest(
+        &shared.settings().regions.homes,
+        &registry.name(region),
+        pairs.collect(),
+    ) {
         shared.regions.homes_changed.notify_one();
     }
 }

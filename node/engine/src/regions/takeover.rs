@@ -61,6 +61,21 @@ impl Takeovers {
         self.is_any.store(!state.by_home.is_empty(), Ordering::Release);
     }
 
+    /// Another region has other `homes` than this node has started with. `own`: these. Returns whether that region is to be asked now.
+    pub fn contest(&self, own: &str, region: &str, homes: Vec<(Vec<u8>, String)>) -> bool {
+        let mut state = lock(&self.state);
+        // After a change here this node is the one with the newer value.
+        if state.change.number > 0 || !homes.iter().any(|(_, home)| home == region) {
+            return false;
+        }
+        state.change.homes = own.into();
+        let values = &mut state.by_home.entry(region.into()).or_default().values;
+        let is_new = !values.contains(&homes);
+        values.extend(is_new.then_some(homes));
+        self.is_any.store(true, Ordering::Release);
+        is_new
+    }
+
     /// The last change, and the names of the regions that are to be asked about it.
     pub fn pending(&self) -> (Change, Vec<String>) {
         let state = lock(&self.state);
