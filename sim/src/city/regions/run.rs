@@ -111,6 +111,7 @@ pub fn run(plan: &Plan) -> Report {
         has_two_pasts: Cell::new(false),
         witnessed: Cell::new(0),
     });
+    world.tally.avoids_tags.set(plan.everything.is_some());
     add_clients(&mut sim, plan, &world);
     Director { sim: &mut sim, plan, world: &world, envs, hosts, backup: Vec::new(), copies: 0 }.direct();
     let counts = || world.workloads.iter().map(|workload| workload.counts());

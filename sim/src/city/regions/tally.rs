@@ -64,6 +64,8 @@ pub struct Tally {
     confirmed: Cell<usize>,
     /// Regions that have lost data while their clocks were off, each with the number of additions until then.
     restarts: RefCell<Vec<(usize, usize)>>,
+    /// The workload of everything takes each key with a hash tag for its own.
+    pub avoids_tags: Cell<bool>,
     pub is_paused: Cell<bool>,
     pub busy: Cell<usize>,
 }
@@ -122,7 +124,7 @@ impl Tally {
                 1 => (format!("HINCRBY fields:{number} f {}", serial + 1), Some(serial + 1)),
                 2 => (format!("SADD set:{number} {unique}"), Some(unique)),
                 3 => (format!("RPUSH list:{number} {unique}"), Some(unique)),
-                4 => {
+                4 if !self.avoids_tags.get() => {
                     let key = format!("{{set:{number}}}rare:{}", rng.below(RARE_KEYS));
                     (fight(&mut rng, &key, unique), None)
                 }
