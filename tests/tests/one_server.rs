@@ -262,6 +262,35 @@ fn a_node_that_has_met_no_other_watches_keys() {
 }
 
 #[test]
+fn client_reply_holds_for_commands_that_wait_and_for_reset() {
+    let routers = Routers::start();
+    let silent = [
+        "CLIENT REPLY SKIP,BLPOP b 0.01",
+        "CLIENT REPLY SKIP,BLPOP a 0.01",
+        "CLIENT REPLY SKIP,WAIT 1 1",
+        "CLIENT REPLY SKIP,CLUSTER EXPLAIN",
+        "CLIENT REPLY SKIP,RESET",
+        "CLIENT REPLY SKIP,CLIENT REPLY SKIP,PING",
+        "CLIENT REPLY OFF,BLPOP b 0.01,BLPOP a 0.01,WAIT 1 1,CLIENT REPLY SKIP,PING,CLIENT REPLY ON",
+        "CLIENT REPLY SKIP,BLPOP b 0",
+    ];
+    for mut client in [routers.nodes[0].client(), routers.client(0)] {
+        for lines in silent {
+            for line in lines.split(',').chain(["ECHO next"]) {
+                send(&mut client, line);
+            }
+            if lines.ends_with("ON") {
+                assert_eq!(client.receive_text(), "OK");
+            } else if lines.ends_with("b 0") {
+                routers.count_blocked(0, "1");
+                routers.nodes[0].client().ok("LPUSH b job");
+            }
+            assert_eq!(client.receive_text(), "next", "{lines}");
+        }
+    }
+}
+
+#[test]
 fn a_refusal_of_the_router_heeds_client_reply() {
     let routers = Routers::start();
     let mut client = routers.client(0);

@@ -9,7 +9,6 @@ use crate::env::task::spawn_local;
 use crate::worker::host::{Functions, HostCx};
 use engine::acl::{DEFAULT, Selector, has_spaces};
 use engine::commands::search::check_deleting;
-use engine::execute::session::ReplyMode;
 use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
 use proto::resp::{Fields, Reply};
@@ -194,8 +193,7 @@ fn end_change<E: Env>(cx: &mut HostCx<E>, write: impl FnOnce(&mut Reply) + 'stat
     /// Choice: operators change users also while a node is silent.
     const PATIENCE: Duration = Duration::from_secs(1);
     let outcome = renew_own(cx);
-    let can_wait =
-        matches!(outcome, HostOutcome::Done) && !cx.is_nested() && cx.session.reply_mode == ReplyMode::On;
+    let can_wait = matches!(outcome, HostOutcome::Done) && !cx.is_nested();
     if !can_wait || cx.shared().counters.blocked.load(Ordering::Relaxed) == 0 {
         write(cx.out);
         return outcome;

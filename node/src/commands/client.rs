@@ -582,10 +582,7 @@ fn end_remote_wait<E: Env>(
     /// Choice: operators kill clients also while a node is silent.
     const PATIENCE: Duration = Duration::from_secs(1);
     let mut listener = proto::lock(&client.remote_wait_ended);
-    if cx.is_nested()
-        || cx.session.reply_mode != ReplyMode::On
-        || !client.waits_away.swap(false, Ordering::Relaxed)
-    {
+    if cx.is_nested() || !client.waits_away.swap(false, Ordering::Relaxed) {
         return None;
     }
     let (ended, end) = oneshot::channel();
@@ -610,7 +607,7 @@ fn reply<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     if cx.is_word(2, "OFF") {
         cx.session.reply_mode = ReplyMode::Off;
     } else if cx.is_word(2, "SKIP") {
-        if cx.session.reply_mode == ReplyMode::On {
+        if cx.session.reply_mode != ReplyMode::Off {
             cx.session.reply_mode = ReplyMode::SkipNext;
         }
     } else {

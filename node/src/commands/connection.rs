@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::peer::node_login::{self, Login};
 use crate::worker::host::{Functions, HostCx};
 use engine::acl::{Context, Reason};
-use engine::execute::session::Face;
+use engine::execute::session::{Face, ReplyMode};
 use engine::execute::transaction;
 use engine::spec::{Arg, Command, Group, Handler, acl, flag};
 use engine::{Error, HostOutcome};
@@ -273,7 +273,10 @@ fn reset<E: Env>(cx: &mut HostCx<E>) -> Outcome {
     cx.session.is_no_touch = false;
     cx.session.is_import_source = false;
     cx.session.is_no_evict = false;
-    cx.session.reply_mode = engine::execute::session::ReplyMode::On;
+    // As in Redis, a SKIP just before holds for this reply.
+    if cx.session.reply_mode != ReplyMode::Skip {
+        cx.session.reply_mode = ReplyMode::On;
+    }
     shared.users.begin(cx.session);
     cx.session.user().into_iter().for_each(|user| cx.host.client.set_user(user));
     super::client::set_name(cx, Vec::new());

@@ -5,7 +5,6 @@ use crate::cluster::messages::state::Outbox;
 use crate::env::Env;
 use crate::worker::host::{Functions, HostCx};
 use engine::execute::exec_context::PublishedBy;
-use engine::execute::session::ReplyMode;
 use engine::spec::{Arg, Channels, Command, Group, Handler, KeySpec, acl, channel, flag, key};
 use engine::text::glob;
 use engine::{Error, HostOutcome};
@@ -307,14 +306,8 @@ fn publish<E: Env>(cx: &mut HostCx<E>, space: Space) -> Outcome {
     let receivers = shared.try_publish(space, channel, message)? as i64;
     let backlog = shared.forward(PublishedBy::command(cx.spec, cx.session), channel, message, is_cluster);
     if Outbox::is_full(backlog) && !cx.is_nested() {
-        let (reply, is_answered) = (cx.pending_reply(), cx.session.reply_mode == ReplyMode::On);
-        shared.control.outbox.when_room(move || {
-            reply.answer(|out| {
-                if is_answered {
-                    out.int(receivers)
-                }
-            })
-        });
+        let reply = cx.pending_reply();
+        shared.control.outbox.when_room(move || reply.answer(|out| out.int(receivers)));
         return Ok(HostOutcome::Later);
     }
     shared.throttle_for_messages(backlog);

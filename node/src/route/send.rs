@@ -17,7 +17,7 @@ use crate::shared::invalidate::{invalidate_own, remember};
 use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::{Plan, has_parts, wait_of};
-use engine::execute::session::{Multi, ReplyMode};
+use engine::execute::session::Multi;
 use engine::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use engine::{Args, Error, Ran, Session, Spec};
 use proto::resp::encode_command;
@@ -127,18 +127,6 @@ fn dry_run(session: &Session, spec: &Spec, args: Args, plan: &Plan) -> Option<Dr
     DryRun::of(session, spec, args, slots)
 }
 
-/// Whether the client gets the reply to its next command, by CLIENT REPLY. A SKIP ends with this call.
-pub(crate) fn takes_reply(session: &mut Session) -> bool {
-    match session.reply_mode {
-        ReplyMode::On | ReplyMode::SkipNext => true,
-        ReplyMode::Off => false,
-        ReplyMode::Skip => {
-            session.reply_mode = ReplyMode::On;
-            false
-        }
-    }
-}
-
 impl<E: Env> Worker<E> {
     /// The client's next command runs when all before it are answered.
     pub(crate) fn await_answers(&self, connection: &Rc<Connection<E>>, is_blocked: bool) {
@@ -235,7 +223,7 @@ impl<E: Env> Worker<E> {
     /// Keeps a place for the answer to a command.
     pub(super) fn expect_answer(&self, connection: &Rc<Connection<E>>, spec: &Spec, to: To) -> Answer<E> {
         let number = connection.routed().expect();
-        if takes_reply(&mut connection.session.borrow_mut()) {
+        if connection.session.borrow_mut().end_reply() {
             connection.await_answer(number, self.released());
         }
         if is_watch(spec) {

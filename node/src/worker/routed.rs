@@ -518,7 +518,7 @@ impl<E: Env> Worker<E> {
             transaction::discard(&mut session, &self.shared.engine);
             end_remote_watch(connection);
         }
-        let takes_reply = crate::route::send::takes_reply(&mut session);
+        let takes_reply = session.end_reply();
         drop(session);
         self.stats().count_error(error.code());
         if takes_reply {

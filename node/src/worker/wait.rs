@@ -61,7 +61,7 @@ impl<E: Env> Worker<E> {
             self.postpone(connection, false);
             connection.set_phase(Phase::Ready);
         }
-        self.reply_late(connection, &mut Reply::encoded(bytes), ending);
+        self.reply_to_waiting(connection, bytes, ending);
     }
 
     /// Whether what has served a client was written by a term that is over, or to too few copies.
@@ -188,7 +188,14 @@ impl<E: Env> Worker<E> {
 
     pub(super) fn finish_wait(&self, connection: &Rc<Connection<E>>, reply: &[u8]) {
         connection.set_phase(Phase::Ready);
-        self.reply_late(connection, &mut Reply::encoded(reply.to_vec()), Ending::default());
+        self.reply_to_waiting(connection, reply.to_vec(), Ending::default());
+    }
+
+    fn reply_to_waiting(&self, connection: &Rc<Connection<E>>, mut reply: Vec<u8>, ending: Ending) {
+        if !connection.session.borrow_mut().end_reply() {
+            reply.clear();
+        }
+        self.reply_late(connection, &mut Reply::encoded(reply), ending);
     }
 
     /// Takes a waiter out of the queues beside its slots: later from one that is held, maybe by a script without end.

@@ -102,7 +102,7 @@ pub fn execute(
         if session.importing.is_some() {
             session.import_checksum.add(args);
         }
-        finish(session, out, start, resolved.as_ref().map_or(0, |spec| spec.command.flags));
+        finish(session, out, start, resolved.as_ref().map_or(0, |spec| spec.command.flags), &outcome);
     }
     outcome
 }
@@ -134,12 +134,12 @@ pub fn refuse_busy(
     let start = out.len();
     out.set_resp3(session.is_resp3);
     out.error(&error.to_string());
-    finish(session, out, start, spec.map_or(0, |spec| spec.command.flags));
+    finish(session, out, start, spec.map_or(0, |spec| spec.command.flags), &Outcome::Done);
     true
 }
 
 /// One-shot states end with the command.
-fn finish(session: &mut Session, out: &mut Reply, start: usize, flags: u64) {
+fn finish(session: &mut Session, out: &mut Reply, start: usize, flags: u64, outcome: &Outcome) {
     session.leave_lock_queue();
     session.awaited_stream = None;
     if flags & flag::ASKING == 0 && !session.in_multi() {
@@ -159,16 +159,11 @@ fn finish(session: &mut Session, out: &mut Reply, start: usize, flags: u64) {
         }
         return;
     }
-    match session.reply_mode {
-        ReplyMode::On => {}
-        ReplyMode::Off => out.truncate(start),
-        ReplyMode::SkipNext => {
-            out.truncate(start);
-            session.reply_mode = ReplyMode::Skip;
-        }
-        ReplyMode::Skip => {
-            out.truncate(start);
-            session.reply_mode = ReplyMode::On;
+    if session.reply_mode != ReplyMode::On {
+        out.truncate(start);
+        // The host ends a reply that it sends later.
+        if !matches!(outcome, Outcome::Blocked(_) | Outcome::Later) {
+            session.end_reply();
         }
     }
 }

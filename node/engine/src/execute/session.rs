@@ -312,6 +312,18 @@ impl Session {
             && (self.subscriptions == [0; 3] || self.is_resp3)
     }
 
+    /// Whether the client gets the reply to its current command, by CLIENT REPLY. Call it once for each command: a SKIP moves on.
+    #[doc(hidden)]
+    pub fn end_reply(&mut self) -> bool {
+        let is_sent = self.reply_mode == ReplyMode::On;
+        self.reply_mode = match self.reply_mode {
+            ReplyMode::On | ReplyMode::Skip => ReplyMode::On,
+            ReplyMode::SkipNext => ReplyMode::Skip,
+            ReplyMode::Off => ReplyMode::Off,
+        };
+        is_sent
+    }
+
     /// Moves transaction, watched keys and the place in the queue for locks to another copy of this session.
     pub fn hand_over(&mut self, to: &mut Session) {
         to.multi = self.multi.take();
