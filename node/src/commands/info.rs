@@ -195,7 +195,7 @@ fn server<E: Env>(i: &mut Info<'_, E>) {
     i.line("server_mode", mode);
     i.line("os", std::env::consts::OS);
     i.line("arch_bits", usize::BITS);
-    i.line("monotonic_clock", "CLOCK_BOOTTIME");
+    i.line("monotonic_clock", crate::os::LEASE_CLOCK_NAME);
     i.line("multiplexing_api", crate::os::MULTIPLEXING_API);
     i.line("atomicvar_api", "c11-builtin");
     i.line("gcc_version", "0.0.0");

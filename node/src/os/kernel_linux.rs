@@ -2,6 +2,7 @@
 
 /// The monotonic clock. It goes on while the machine sleeps: a lease must not survive that.
 pub(crate) const LEASE_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+pub(crate) const LEASE_CLOCK_NAME: &str = "CLOCK_BOOTTIME";
 
 /// With what the event loop waits, for INFO.
 pub(crate) const MULTIPLEXING_API: &str = "epoll";

@@ -4,6 +4,7 @@ use std::ffi::CStr;
 
 /// This is `mach_continuous_time`, which goes on while the machine sleeps. `CLOCK_UPTIME_RAW`, the clock of `Instant`, does not.
 pub(crate) const LEASE_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC_RAW;
+pub(crate) const LEASE_CLOCK_NAME: &str = "CLOCK_MONOTONIC_RAW";
 
 pub(crate) const MULTIPLEXING_API: &str = "kqueue";
 
