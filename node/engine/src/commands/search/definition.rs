@@ -112,7 +112,7 @@ pub const INFO: Command = Command {
     arity: -2,
     args: &[INDEX, OPTIONS],
     run: Handler::Keys(|cx| {
-        let (part, scope) = (Part::begin(cx)?, Scope::parse(&cx.args[2..]).map_err(error)?);
+        let (part, scope) = (Part::begin_sums(cx)?, Scope::parse(&cx.args[2..]).map_err(error)?);
         let name = cx.args[1];
         let index = find(cx, name, || UNKNOWN)?;
         let sums = Sums::of(&index);

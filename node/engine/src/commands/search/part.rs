@@ -30,8 +30,17 @@ pub fn check_alone(cx: &Cx) -> Result<(), Error> {
 }
 
 impl Part {
-    /// `None`: this node has all documents.
+    /// `None`: this node has all documents. TRYAGAIN: one of its slots moves key by key, so that no node has all keys of that slot.
     pub fn begin(cx: &Cx) -> Result<Option<Part>, Error> {
+        let part = Part::begin_sums(cx)?;
+        if cx.keys.cluster.is_some_and(gives_keys_away) {
+            return Err(Error::TryAgain);
+        }
+        Ok(part)
+    }
+
+    /// As [`Part::begin`], for sums over the whole index. These count a document at any node that has it.
+    pub(super) fn begin_sums(cx: &Cx) -> Result<Option<Part>, Error> {
         if !cx.keys.is_hop && !cx.keys.is_in_one_slot() {
             return Ok(None);
         }
@@ -108,6 +117,10 @@ impl Part {
         cx.out.bulk(&bytes);
         Ok(())
     }
+}
+
+fn gives_keys_away(view: &ClusterView) -> bool {
+    view.hints.iter().any(|hint| hint.is_migrating && hint.from == view.my_primary())
 }
 
 fn slots(view: &ClusterView) -> Slots {
