@@ -1,7 +1,8 @@
 //! Nodes that come back slowly, late, or from restored files, and which copy their shard keeps.
 
+use tests::client::flat;
 use tests::cluster_node::ClusterNode;
-use tests::{Cluster, cli, eventually};
+use tests::{Cluster, cli, eventually, wait_for};
 
 /// A primary with 1,000 keys, a replica that has saved them, and a witness.
 fn saved_at_the_replica() -> Vec<ClusterNode> {
@@ -131,4 +132,66 @@ fn a_takeover_after_all_nodes_were_restored_leaves_the_shard_to_its_best_copy() 
     eventually("the cause is named", || explained(&nodes[0]).contains("0 of 3 votes count"));
     nodes[0].client().ok("CLUSTER FAILOVER TAKEOVER");
     eventually("the replica serves", || nodes[1].server.run("GET {k}999") == "paid");
+}
+
+/// A primary and a replica with append-only files and `repl-diskless-load`, and a witness. The replica's link is down.
+fn diskless_and_disconnected() -> Vec<ClusterNode> {
+    let args = ["--appendonly", "yes", "--repl-diskless-load", "swapdb"];
+    let nodes = Cluster::new().replicas(1).witnesses(1).args(&args).start();
+    let mut client = nodes[0].client();
+    client.ok("SET order open");
+    assert_eq!(client.run("WAITAOF 1 1 0"), "1 1");
+    nodes[1].client().ok("CONFIG SET masteruser nobody masterauth wrong");
+    nodes[1].client().ok("CLIENT KILL TYPE master");
+    nodes
+}
+
+/// The value of `order` after all nodes have crashed. No decision is possible until both copies are back.
+fn order_after_a_power_cut(nodes: &mut [ClusterNode]) -> String {
+    for node in nodes.iter_mut().rev() {
+        node.server.kill();
+    }
+    for node in nodes.iter_mut() {
+        node.start_again();
+    }
+    let read = |node: &ClusterNode| Some(node.client().call("GET order")).filter(|reply| !reply.is_error());
+    flat(&wait_for("a primary", || nodes.iter().find_map(read)))
+}
+
+#[test]
+fn a_primary_whose_files_are_older_than_its_diskless_sync_is_replaced_after_a_power_cut() {
+    let mut nodes = diskless_and_disconnected();
+    let (mut first, mut second) = (nodes[0].client(), nodes[1].client());
+    first.ok("SET order paid");
+    first.ok("WAITAOF 1 0 0");
+    first.ok("DEBUG CHANGE-REPL-ID");
+    second.ok("CONFIG SET masteruser default rdb-key-save-delay 100000000");
+    nodes[1].waits_for_its_primary();
+    nodes[1].insist("CLUSTER FAILOVER");
+    eventually("they have changed roles", || first.run("INFO replication").contains("link_status:up"));
+    assert_eq!(second.info("aof_rewrite_in_progress"), "1");
+    assert_eq!(order_after_a_power_cut(&mut nodes), "paid");
+}
+
+#[test]
+fn the_longer_file_of_a_former_primary_does_not_count_as_its_diskless_sync() {
+    let mut nodes = diskless_and_disconnected();
+    let mut first = nodes[0].client();
+    first.ok(&format!("SET order {}", "x".repeat(10_000)));
+    first.ok("DEL order");
+    first.ok("WAITAOF 1 0 0");
+    nodes[0].server.kill();
+    eventually("the replica serves", || nodes[1].server.run("GET order") == "open");
+    let mut second = nodes[1].client();
+    second.ok("SET order paid");
+    second.ok("WAITAOF 1 0 0");
+    // It has no keys, so that it saves its own copy at once, and only the base after the sync takes long.
+    nodes[0].server.launch_again(&["--rdb-key-save-delay", "100000000"]);
+    eventually("it has synced", || nodes[0].server.run("INFO replication").contains("link_status:up"));
+    // The control loop answers this, so it has ended a turn since the link is up.
+    for _ in 0..2 {
+        explained(&nodes[0]);
+    }
+    assert_eq!(nodes[0].server.info("aof_rewrite_in_progress"), "1");
+    assert_eq!(order_after_a_power_cut(&mut nodes), "paid");
 }

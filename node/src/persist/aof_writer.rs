@@ -132,7 +132,7 @@ pub fn start<E: Env>(
     };
     if is_complete.get() {
         log.open_gate();
-        shared.persist.status().is_log_complete = true;
+        shared.persist.note_log_complete();
     }
     spawn_local(async move { ended(log.run(begin, reader).await) });
     LogHandle { orders, is_complete }
@@ -526,7 +526,7 @@ impl<E: Env> Log<E> {
         // What comes later is written in its turn. On a slow disk there is always more.
         let until = self.shared.feed.end().0;
         while self.taken() < until && self.write().await? {}
-        self.shared.persist.status().is_log_complete = true;
+        self.shared.persist.note_log_complete();
         Ok(())
     }
 }

@@ -147,6 +147,8 @@ pub struct PersistHandle<S> {
     pub lacking: OnceLock<String>,
     /// Of the commands that were last replayed.
     pub(crate) origin: engine::keys::origin::SharedOrigin,
+    /// A full sync has replaced the data, and no base of the append-only file has them yet.
+    pub(crate) is_log_outdated: AtomicBool,
     /// Held by the snapshot in progress.
     pub(super) snapshots: tokio::sync::Mutex<()>,
     active: Mutex<Option<Arc<Snapshot>>>,
@@ -178,6 +180,7 @@ impl<S> PersistHandle<S> {
                 delayed_syncs: AtomicU64::new(0),
                 lacking: OnceLock::new(),
                 origin: Default::default(),
+                is_log_outdated: AtomicBool::new(false),
                 snapshots: Default::default(),
                 active: Mutex::default(),
             },
@@ -208,7 +211,13 @@ impl<S> PersistHandle<S> {
     /// Takes [`PersistHandle::stop_log`] back: if the log is configured, it begins again with a base of the data as
     /// they are now.
     pub fn start_log(&self) {
+        self.is_log_outdated.store(true, Ordering::Release);
         self.request(PersistRequest::StartLog);
+    }
+    /// The append-only file runs, and has a base of the present data.
+    pub(super) fn note_log_complete(&self) {
+        self.is_log_outdated.store(false, Ordering::Release);
+        self.status().is_log_complete = true;
     }
     /// Gives the snapshot in progress up: it answers with an error.
     pub fn end_snapshot(&self, keyspace: &Keyspace) {

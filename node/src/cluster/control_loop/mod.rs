@@ -71,6 +71,8 @@ struct Driver<E: Env> {
     roles: Roles<E>,
     /// The stream's epoch as the file beside the topology's has it.
     saved_epoch: Epoch,
+    /// Its line for the stream file, until that is written.
+    unsaved_term: Option<String>,
     published: publish::Published,
     /// As the core was told.
     followed: Option<Mono>,
@@ -437,15 +439,18 @@ impl<E: Env> Driver<E> {
     }
 
     /// What is written under a term is compared by its epoch after a restart: the epoch is durable before the term
-    /// serves.
+    /// serves. An append-only file that still has the data from before a full sync keeps their epoch.
     async fn save_stream_epoch(&mut self) -> Result<(), String> {
         let epoch = self.roles.stream_epoch();
-        if epoch == self.saved_epoch {
+        if epoch != self.saved_epoch {
+            self.saved_epoch = epoch;
+            self.shared.replication.state().snapshot_term = Some(term_line(&self.core, epoch, Offset(0)));
+            self.unsaved_term = Some(term_line(&self.core, epoch, self.shared.feed.end()) + "\n");
+        }
+        if self.settings.appendonly && self.shared.persist.is_log_outdated.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.saved_epoch = epoch;
-        self.shared.replication.state().snapshot_term = Some(term_line(&self.core, epoch, Offset(0)));
-        let text = term_line(&self.core, epoch, self.shared.feed.end()) + "\n";
+        let Some(text) = self.unsaved_term.take() else { return Ok(()) };
         self.writer.save_beside(stream_file(&self.writer.file), text).await
     }
 

@@ -134,6 +134,7 @@ impl<E: Env> Driver<E> {
             drains: Default::default(),
             next_token: 1,
             saved_epoch: Epoch(0),
+            unsaved_term: None,
             followed: None,
             settings: shared.settings.load_full(),
             users_epoch: shared.users.epoch(),
