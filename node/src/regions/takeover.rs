@@ -75,7 +75,7 @@ pub(super) fn note_difference<E: Env>(shared: &Shared<E>, region: Region, homes:
     let pairs = words.as_chunks().0.iter().map(|[pattern, home]| (to_bytes(pattern), home.to_string()));
     if shared.regions.data.takeovers.contest(
         &shared.settings().regions.homes,
-        &registry.name(region),
+        registry.name(region),
         pairs.collect(),
     ) {
         shared.regions.homes_changed.notify_one();
