@@ -128,7 +128,8 @@ impl Cluster {
 
     /// Waits until each node of this release knows the feature levels of the others: on the bus, and on its link of replication.
     fn wait_for_levels(&self, primary: usize, old_level: &str, is_new: impl Fn(usize) -> bool) {
-        let level = |i: usize| if is_new(i) { "9" } else { old_level };
+        let new_level = proto::FeatureLevel::CURRENT.to_string();
+        let level = |i: usize| if is_new(i) { &new_level } else { old_level };
         for (i, node) in self.nodes.iter().enumerate().filter(|(i, _)| is_new(*i)) {
             for (other, Node { id, .. }) in self.nodes.iter().enumerate() {
                 let what = format!("node {i} to see level {} at node {other}", level(other));
