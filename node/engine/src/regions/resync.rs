@@ -71,6 +71,7 @@ impl Cell {
     }
 }
 
+#[doc(hidden)]
 impl Regions {
     /// For the slot's primary.
     pub fn mark(&self, slot: Slot, other: Region) -> Mark {

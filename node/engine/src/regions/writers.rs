@@ -88,6 +88,7 @@ impl Writers {
     }
 }
 
+#[doc(hidden)]
 impl Regions {
     /// At the start of a process. No other process may have the same number.
     pub fn seed_writers(&self, random: u64) {
