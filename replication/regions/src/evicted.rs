@@ -16,7 +16,7 @@ use crate::wire::{Damaged, In, Out};
 use crate::{Kind, Region, RegionLedger, Stamp, Write};
 use proto::WallMs;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The [`Item::expired`] of a recall. No region gives this stamp. An older release takes the removal for an expiry.
 pub(crate) const RECALL: Stamp = Stamp::from_bits(1);
@@ -26,21 +26,21 @@ const NAME: &[u8] = b"\xffevicted";
 const KEY_BYTES: usize = 72;
 
 /// What is kept of an evicted key.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Evicted {
     pub kind: Kind,
     pub expiry_ms: Option<i64>,
 }
 
 impl Evicted {
-    fn encode(self) -> Vec<u8> {
+    pub fn encode(self) -> Vec<u8> {
         let kind = match self.kind {
             Kind::Whole(number) => [0, number],
             Kind::Collection(number) => [1, number],
         };
         [&kind[..], &encode_expiry(self.expiry_ms).unwrap_or_default()].concat()
     }
-    fn decode(bytes: &[u8]) -> Result<Evicted, Damaged> {
+    pub fn decode(bytes: &[u8]) -> Result<Evicted, Damaged> {
         let (kind, expiry) = match bytes {
             [0, number, expiry @ ..] => (Kind::Whole(*number), expiry),
             [1, number @ ..128, expiry @ ..] => (Kind::Collection(*number), expiry),
@@ -62,6 +62,9 @@ pub(crate) struct EvictedKeys {
 impl EvictedKeys {
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+    pub fn to_map(&self) -> BTreeMap<Vec<u8>, Evicted> {
+        self.keys.iter().map(|(key, evicted)| (key.to_vec(), *evicted)).collect()
     }
     /// `None` removes the key. Returns what it had.
     fn set(&mut self, key: &[u8], evicted: Option<Evicted>) -> Option<Evicted> {
@@ -157,6 +160,19 @@ impl RegionLedger {
         // Commands here have waited for the answer.
         let is_written_here = item.made_at().region() == me && item.made_at() > recall.changes.greatest();
         is_written_here || item.version.reviver.is_some_and(is_answer)
+    }
+    /// All keys for which [`RegionLedger::awaits_recall`].
+    pub(crate) fn recalled_keys(&self, me: Region) -> BTreeSet<Vec<u8>> {
+        let mut keys = BTreeSet::new();
+        for (address, item) in self.all_records() {
+            if let Part::Item(kind @ Kind::Whole(_)) | Part::Clear(kind) = address.part
+                && is_recall(&item)
+                && self.awaits_recall(address.key, [kind], me).is_some()
+            {
+                keys.insert(address.key.to_vec());
+            }
+        }
+        keys
     }
     /// Whether a recall is among the changes that some region may still lack.
     pub fn has_recalls(&self) -> bool {
@@ -260,6 +276,10 @@ impl Merge<'_> {
                 if *version == Version::default() =>
             {
                 self.write.values.set(key, kind, b"", value);
+            }
+            // A region that has lost the key has made these increments.
+            Some((_, Item { version, counter: Some(_), .. })) if *version == Version::default() => {
+                self.write.note_key_removal(key, kind, Some(RECALL));
             }
             Some(_) => {}
         }

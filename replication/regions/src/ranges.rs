@@ -10,9 +10,11 @@
 //! Invariant: in the log a string's record stands behind its ranges. So who gets a value that has ranges in it has their records.
 
 use crate::address::{Address, Part};
+use crate::evicted::RECALL;
 use crate::item::{Item, Version};
 use crate::receive::Merge;
 use crate::{Kind, Region, RegionLedger, Stamp, Write};
+use proto::WallMs;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -51,6 +53,19 @@ impl Bits {
         to[last] = to[last] & !behind | kept.1 & behind;
     }
 
+    /// Whether a string has these bits as they are in `bytes`, which are its [`Bits::bytes`].
+    pub(crate) fn are_in(self, string: &[u8], bytes: &[u8]) -> bool {
+        let Some(own) = string.get(self.bytes()) else { return false };
+        let mut patched = own.to_vec();
+        self.copy(bytes, &mut patched);
+        patched == own
+    }
+
+    /// Where its bytes are among those of `outer`.
+    fn bytes_within(self, outer: Bits) -> Range<usize> {
+        let (Range { start, end }, first) = (self.bytes(), outer.bytes().start);
+        start - first..end - first
+    }
     fn shared_with(self, other: Bits) -> Option<Bits> {
         Bits::new(self.start.max(other.start)..self.end.min(other.end))
     }
@@ -101,10 +116,29 @@ pub(crate) fn top_of(range: &Item) -> Stamp {
     range.version.stamp.max(range.expired.unwrap_or_default())
 }
 
+impl Item {
+    /// Turns the removal of a string that ranges have made anew into a write of the same time, which hides no more ranges. A region that
+    /// has forgotten the removal would take its repetition for another one.
+    pub(crate) fn write_if_made_of_ranges(&mut self, me: Region) {
+        if self.version.is_removed() && self.is_written && self.expired != Some(RECALL) {
+            let time = time_of(self).max(self.version.stamp.next(me, WallMs(0)));
+            (self.version, self.expired) = (Version::written(time), None);
+        }
+    }
+}
+
 /// A range with its record.
 struct Patch<'a> {
     bits: Bits,
     item: Cow<'a, Item>,
+}
+
+impl Patch<'_> {
+    /// The bits that it shares with others, and its bytes for them.
+    fn part_at(&self, bits: Bits) -> (Bits, &[u8]) {
+        let shared = bits.shared_with(self.bits).expect("it is there");
+        (shared, &self.item.value.as_deref().expect("it was checked")[shared.bytes_within(self.bits)])
+    }
 }
 
 impl RegionLedger {
@@ -129,13 +163,33 @@ impl RegionLedger {
         self.ranges(key, kind, b"").map(|patch| patch.item.version.stamp).max().unwrap_or_default()
     }
 
-    /// Sends a string with ranges again as one write, or as a removal. Another writer's position may hide some of its ranges.
-    pub(crate) fn write_ranges_as_whole(&mut self, key: &[u8], kind: Kind, stamp: Stamp) {
-        let cut = self.cut();
-        self.change(Address::item(key, kind, b""), |item| match item.is_live() {
-            true => item.write(Version::written(stamp), None, stamp),
-            false => item.remove(cut, item.expired, stamp),
-        });
+    /// Gives a visible range a new stamp, and the bits that its string has now.
+    pub(crate) fn write_range_again(&mut self, range: Address<'_>, me: Region) {
+        let (Part::Range(number), Some(bits)) = (range.part, Bits::of_name(range.name)) else { return };
+        let (key, kind) = (range.key, Kind::Whole(number));
+        let time =
+            self.record(Address::item(key, kind, b"")).map(|whole| time_of(&whole)).unwrap_or_default();
+        let mut visible = self.ranges_at(key, kind, bits);
+        visible.retain(|patch| top_of(&patch.item) >= time);
+        if !visible.iter().any(|patch| patch.bits == bits) {
+            return;
+        }
+        let mut bytes = vec![0; bits.bytes().len()];
+        for patch in visible {
+            let (shared, part) = patch.part_at(bits);
+            shared.copy(part, &mut bytes[shared.bytes_within(bits)]);
+        }
+        let stamp = self.progress.next_stamp(me, WallMs(0));
+        self.change(range, |item| item.write(Version::written(stamp), Some(bytes), stamp));
+        self.follow_ranges(key, kind);
+    }
+
+    /// Moves the record of a string that is there behind those of its ranges.
+    fn follow_ranges(&mut self, key: &[u8], kind: Kind) {
+        let whole = Address::item(key, kind, b"");
+        if self.record(whole).is_some() {
+            self.change(whole, |item| item.is_written = true);
+        }
     }
 
     /// Whether a string has ranges that are not visible on top of this state of its whole value.
@@ -176,15 +230,7 @@ impl Write<'_> {
         self.ledger.change(address(key, kind, &bits.name()), |item| {
             item.write(Version::written(stamp), Some(bytes.to_vec()), stamp);
         });
-        self.follow_ranges(key, kind);
-    }
-
-    /// Moves the record of a string that is there behind those of its ranges.
-    fn follow_ranges(&mut self, key: &[u8], kind: Kind) {
-        let whole = Address::item(key, kind, b"");
-        if self.ledger.record(whole).is_some() {
-            self.ledger.change(whole, |item| item.is_written = true);
-        }
+        self.ledger.follow_ranges(key, kind);
     }
 
     /// Whether a string is made of ranges that not all regions have, so that an increment must be a write of its whole value.
@@ -217,7 +263,11 @@ impl Merge<'_> {
                     sent.has_added_more_than(&own)
                         && sent.value != self.write.ledger.state(whole, self.write.values).value
                 });
-                strings.push(Patched { kind, taken, is_replaced: sent.is_some(), is_added_to });
+                // A write that comes again leaves the value here, with the ranges that it has.
+                let is_replaced = sent.is_some_and(|sent| {
+                    own.version.is_removed() || sent.version != own.version || sent.counter.is_some()
+                });
+                strings.push(Patched { kind, taken, is_replaced, is_added_to });
             }
         }
         strings
@@ -259,7 +309,7 @@ impl Merge<'_> {
         }
     }
 
-    /// Returns the bits of the ranges.
+    /// Returns the bits of those that bring news.
     pub(crate) fn take_ranges(
         &mut self,
         key: &[u8],
@@ -276,14 +326,19 @@ impl Merge<'_> {
         for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
             let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();
             let (is_new, kept) = (other.version > item.version, item.expired.max(other.expired));
+            let top_before = top_of(&item);
             item.merge(other);
             item.expired = kept;
             if is_new && top_of(&item) < written_here && top_of(&item) >= written_there {
                 item.expired = Some(written_here);
                 item.changes.set(self.write.me, self.write.stamp());
             }
+            // After a resync a range may come again, also when it is forgotten here.
+            let has_news = (is_new || top_of(&item) > top_before) && top_of(&item) > self.write.ledger.cut();
             self.write.ledger.change(*own, |record| *record = item);
-            taken.extend(Bits::of_name(own.name));
+            if has_news || !self.write.ledger.has_writers() {
+                taken.extend(Bits::of_name(own.name));
+            }
         }
         taken
     }
@@ -314,18 +369,11 @@ impl Merge<'_> {
                 .iter()
                 .filter(|patch| patch.item.version.stamp >= stamp && is_visible(patch))
             {
-                let (shared, start) =
-                    (bits.shared_with(patch.bits).expect("it is there"), patch.bits.bytes().start);
-                let bytes = patch.item.value.as_deref().expect("it was checked");
-                values.set_bits(
-                    key,
-                    kind,
-                    shared,
-                    &bytes[shared.bytes().start - start..shared.bytes().end - start],
-                );
+                let (shared, part) = patch.part_at(bits);
+                values.set_bits(key, kind, shared, part);
             }
         }
-        self.write.follow_ranges(key, kind);
+        self.write.ledger.follow_ranges(key, kind);
     }
 }
 

@@ -4,6 +4,7 @@
 //! say which of this slot's records the sender has had. Where they cannot, nothing is merged until an operator has chosen.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::evicted::RECALL;
 use crate::item::{Counter, Item, Version};
 use crate::ledger::decode_expiry;
 use crate::lineage::{History, Presence, WriterId};
@@ -13,7 +14,7 @@ use crate::records::Records;
 use crate::resync::{Resync, ResyncRefusal};
 use crate::send::without_patches;
 use crate::totals::Totals;
-use crate::{Kind, Members, Received, Region, RegionLedger, RegionSet, Stamp, Values};
+use crate::{Bits, Kind, Members, Received, Region, RegionLedger, RegionSet, Stamp, Values};
 use proto::WallMs;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,36 +46,37 @@ impl RegionLedger {
         (history, resync): (&History, &Resync),
         now: WallMs,
     ) -> Result<Received, ResyncRefusal> {
-        let (me, evicted) = (members.me, &resync.full.as_ref().expect("it is full").evicted);
+        let (me, full) = (members.me, resync.full.as_ref().expect("it is full"));
         let yields = self.progress.writers.as_ref().is_some_and(|own| own.yields_to.contains(resync.from));
         let sieve = Sieve { own: history, theirs: &resync.history, yields };
         let (mut sent, mut news) = (sent_keys(resync, values), BTreeMap::new());
-        let mut patched = BTreeSet::new();
         for (key, records) in self.records_by_key(values) {
-            let has_ranges = records.iter().any(|(address, _)| matches!(address.get().part, Part::Range(_)));
             let theirs = sent.get(&key[..]);
             let own = sieve.news(records, theirs.unwrap_or(&SentKey::default()), values, now);
             let own = own.ok_or_else(|| ResyncRefusal::Undecided(key.clone()))?;
             if !own.is_empty() {
-                patched.extend(has_ranges.then(|| key.clone()));
                 news.insert(key, own);
             }
         }
         // Nothing is refused from here on.
         let is_kept = |key: &[u8]| {
-            evicted.contains(key) || news.get(key).is_some_and(|own| is_prolonged(own, sent.get(key)))
+            full.lacks(key) && !is_made_anew(news.get(key))
+                || news.get(key).is_some_and(|own| is_prolonged(own, sent.get(key)))
         };
         let kept = BTreeSet::from_iter(keys.iter().filter(|key| is_kept(key)).cloned());
+        // Then they may count as evicted only because an earlier sender has evicted them.
+        let lacked_keys = self.progress.writers.as_ref().is_some_and(|own| own.lacks_keys);
         let forked = self.take_progress(members, (history, resync));
         self.records = Records::default();
         for key in Vec::from_iter(self.evicted_keys().map(<[u8]>::to_vec)) {
-            let is_idle = |theirs: &SentKey<'_>| theirs.records.is_empty() && !news.contains_key(&key);
+            let is_idle =
+                |theirs: &SentKey<'_>| theirs.records.is_empty() && !news.contains_key(&key) && !lacked_keys;
             match sent.get(&key[..]).filter(|theirs| is_idle(theirs)) {
                 Some(SentKey { kind: Some(kind), expiry_ms, .. }) => {
                     self.note_evicted(&key, *kind, *expiry_ms);
                     sent.remove(&key[..]);
                 }
-                _ if evicted.contains(&key) => {}
+                _ if full.evicted.contains_key(&key) => {}
                 _ => self.note_kept(&key),
             }
         }
@@ -83,6 +85,13 @@ impl RegionLedger {
         }
         for (key, theirs) in sent.iter().filter(|(key, _)| !kept.contains(**key)) {
             show(values, key, theirs, me, now);
+        }
+        for (key, evicted) in full.evicted.iter().filter(|(key, _)| !kept.contains(*key)) {
+            self.note_evicted(key, evicted.kind, evicted.expiry_ms);
+            // Ranges alone would leave it evicted, and no other region may have the string to put them on.
+            if news.get(key).is_some_and(has_only_ranges) {
+                self.write(values, me, now).recall(key);
+            }
         }
         let (mut incoming, clock) = (Vec::new(), self.progress.clock());
         for (address, item) in &resync.records {
@@ -114,16 +123,10 @@ impl RegionLedger {
         }
         let mut records = Vec::from_iter(incoming.iter().map(|(address, item)| (address.get(), item)));
         let received = self.merge(values, me, &mut records, history.cut, now);
-        for key in &patched {
-            // Another region may have the same version with other ranges on top of it.
-            if let Some(kind @ Kind::Whole(_)) = values.kind(key) {
-                self.write(values, me, now).note_write(Address::item(key, kind, b""));
-            }
-        }
         self.repeat_changes_of(forked, me);
         let writers = self.writers_mut();
         (writers.lacks_keys, writers.fully_synced) =
-            (!evicted.is_empty(), writers.fully_synced.with(resync.from));
+            (!full.evicted.is_empty() || !full.recalled.is_empty(), writers.fully_synced.with(resync.from));
         // Another region may have got a change of this writer that was dropped here. Its next resync brings that back.
         writers.synced = RegionSet::default();
         Ok(Received { has_written: true, ..received })
@@ -236,7 +239,7 @@ impl RegionLedger {
     /// Before a partial resync. Another region may have a later cut than its sender.
     pub(crate) fn lift_late_writes(&mut self, history: &History, resync: &Resync, me: Region) {
         let is_late = |address: &Address<'_>, item: &Item| {
-            matches!(address.part, Part::Item(Kind::Collection(_)))
+            matches!(address.part, Part::Item(Kind::Collection(_)) | Part::Range(_))
                 && item.is_written
                 && item.version.stamp.region() == me
                 && item.version.stamp <= resync.has_all
@@ -246,6 +249,10 @@ impl RegionLedger {
         for (address, version) in
             Vec::from_iter(late.map(|(own, item)| (OwnedAddress::new(own), item.version)))
         {
+            if let Part::Range(_) = address.get().part {
+                self.write_range_again(address.get(), me);
+                continue;
+            }
             let (version, stamp) =
                 (self.lifted_version(version, None, resync, me), self.progress.next_stamp(me, WallMs(0)));
             self.change(address.get(), |item| version.give_to(item, stamp));
@@ -337,6 +344,18 @@ fn sent_keys<'a>(resync: &'a Resync, values: &dyn Values) -> BTreeMap<&'a [u8], 
     keys
 }
 
+/// Whether this slot has made a key that it did not have. It then has no copy of the sender's, only its own writes.
+fn is_made_anew(own: Option<&OwnRecords>) -> bool {
+    let is_making = |(address, item): &(OwnedAddress, Item)| {
+        address.get().part == Part::Expiry && item.version.is_removed()
+    };
+    own.is_some_and(|own| own.iter().any(is_making))
+}
+
+fn has_only_ranges(own: &OwnRecords) -> bool {
+    own.iter().all(|(address, _)| matches!(address.get().part, Part::Range(_) | Part::Expiry))
+}
+
 /// Whether this slot has given a key a new expiry time, and the key has expired at the sender. It must keep its items to refuse that (R14).
 fn is_prolonged(own: &OwnRecords, theirs: Option<&SentKey<'_>>) -> bool {
     let has_expired = |((part, _), item): (&(Part, &[u8]), &&Item)| {
@@ -416,6 +435,7 @@ impl Sieve<'_> {
                 Part::Item(Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
                     theirs.items.contains_key(name) && self.of(item.version.stamp) != Presence::Missing
                 }
+                _ if item.expired == Some(RECALL) => false,
                 _ => item.version.is_removed() && lives_there && is_by_old_time(&item),
             };
             let is_new = !is_void
@@ -528,7 +548,11 @@ impl SentKey<'_> {
             Part::Item(_) => item.value.is_none(),
             Part::Clear(kind) => self.kind != Some(kind),
             Part::Expiry => self.expiry_ms == decode_expiry(item.value.as_deref()),
-            Part::Range(_) => false,
+            Part::Range(number) => {
+                let string = self.items.get(&b""[..]).filter(|_| self.kind == Some(Kind::Whole(number)));
+                let range = Bits::of_name(address.name).zip(item.value.as_ref());
+                string.zip(range).is_some_and(|(string, (bits, bytes))| bits.are_in(string, bytes))
+            }
         }
     }
 }

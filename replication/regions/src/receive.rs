@@ -90,10 +90,8 @@ impl RegionLedger {
                 news.push((address.get(), item));
             }
         }
-        let mut repeated = self.keys_behind_resyncs(members.me, batch.from, &news);
+        let repeated = self.keys_behind_resyncs(members.me, batch.from, &news);
         let mut received = self.merge(values, members.me, &mut news, batch.cut, now);
-        // Ranges are repeated as a new write, which would win against what their region has done since.
-        repeated.retain(|key| !self.has_ranges(key, values.kind(key).unwrap_or(Kind::Whole(0))));
         if !repeated.is_empty() {
             self.repeat_keys(&repeated, members.me);
             received.has_written = true;

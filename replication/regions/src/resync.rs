@@ -6,15 +6,16 @@
 //! Invariant: a resync is merged at once or not at all, and a change keeps its version. Only its mark for sending is new.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::evicted::Evicted;
 use crate::item::{Item, Version};
 use crate::ledger::encode_expiry;
 use crate::lineage::{History, WriterId};
 use crate::send::{SentRecords, without_patches};
 use crate::wire::{Damaged, In, Out, require, without_checksum};
-use crate::{Kind, Members, Positions, Received, Region, RegionLedger, RegionSet, Stamp, Values};
+use crate::{Members, Positions, Received, Region, RegionLedger, RegionSet, Stamp, Values};
 use proto::WallMs;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// See the module's head.
 #[doc(hidden)]
@@ -39,14 +40,46 @@ pub struct Resync {
 pub(crate) struct Keys {
     /// The items that have no record, and all expiry times.
     pub idle: Vec<(OwnedAddress, Item)>,
-    pub evicted: BTreeSet<Vec<u8>>,
+    pub evicted: BTreeMap<Vec<u8>, Evicted>,
+    /// Evicted keys that it has asked for, and has not got whole.
+    pub recalled: BTreeSet<Vec<u8>>,
+}
+
+impl Keys {
+    /// Whether the key exists, and the sender does not have it.
+    pub fn lacks(&self, key: &[u8]) -> bool {
+        self.evicted.contains_key(key) || self.recalled.contains(key)
+    }
+
+    fn write<'a>(&'a self, out: &mut Out<'a>) {
+        write_records(&self.idle, out);
+        out.number(self.evicted.len() as u64);
+        for (key, evicted) in &self.evicted {
+            out.bytes(key);
+            out.bytes(&evicted.encode());
+        }
+        for key in &self.recalled {
+            out.bytes(key);
+        }
+    }
+
+    fn read(input: &mut In<'_>) -> Result<Keys, Damaged> {
+        let mut keys = Keys { idle: read_records(input)?, ..Keys::default() };
+        for _ in 0..input.number::<u64>()? {
+            keys.evicted.insert(input.bytes()?.to_vec(), Evicted::decode(input.bytes()?)?);
+        }
+        while !input.is_at_end() {
+            keys.recalled.insert(input.bytes()?.to_vec());
+        }
+        Ok(keys)
+    }
 }
 
 /// Why a resync was not merged. Nothing has changed.
 #[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResyncRefusal {
-    /// The slot has changed since it has named its positions. The sender is to ask for them again.
+    /// The slot has changed since it has named its positions, or waits for another region first. The sender is to ask for them again.
     Outdated,
     /// It is not known whether the sender's value of this key has a change of this slot in it. See [`RegionLedger::yield_to`].
     Undecided(Vec<u8>),
@@ -101,7 +134,7 @@ impl RegionLedger {
             clock: self.progress.clock(),
             has_all: self.progress.has_all(members),
             records,
-            full: is_full.then(|| self.keys(values, keys)),
+            full: is_full.then(|| self.keys(values, keys, members.me)),
             history,
         }
     }
@@ -123,6 +156,15 @@ impl RegionLedger {
         let is_covered = yields || resync.history.may_resync(&history);
         if !members.others.contains(resync.from) || !is_covered || needs_keys && resync.full.is_none() {
             return Err(ResyncRefusal::Outdated);
+        }
+        let is_in_doubt = !yields && (writers.lacks_keys || writers.fully_synced.is_empty());
+        if is_in_doubt && resync.full.as_ref().is_some_and(|full| keys.iter().any(|key| full.lacks(key))) {
+            let writers = self.writers_mut();
+            writers.lacking = writers.lacking.with(resync.from);
+            writers.held = writers.regions_to_hold(members.others);
+            if writers.held.contains(resync.from) {
+                return Err(ResyncRefusal::Outdated);
+            }
         }
         let received = match resync.full {
             Some(_) => self.rebase((values, keys), members, (&history, resync), now)?,
@@ -190,7 +232,7 @@ impl RegionLedger {
         item
     }
 
-    fn keys(&self, values: &dyn Values, keys: &[Vec<u8>]) -> Keys {
+    fn keys(&self, values: &dyn Values, keys: &[Vec<u8>], me: Region) -> Keys {
         let mut idle = Vec::new();
         for key in keys {
             let Some(kind) = values.kind(key) else { continue };
@@ -204,7 +246,7 @@ impl RegionLedger {
                 }
             }
         }
-        Keys { idle, evicted: self.evicted_keys().map(<[u8]>::to_vec).collect() }
+        Keys { idle, evicted: self.evicted.to_map(), recalled: self.recalled_keys(me) }
     }
 
     /// Sends the records with changes of some regions to all regions again. A position from another writer may hide their stamps.
@@ -227,23 +269,14 @@ impl RegionLedger {
         // All records of such a key go along, in their order. A region that has forgotten a clear would lose the items behind it.
         let moved = self.records.after(0).flat_map(|entry| entry.records());
         let moved = moved.filter(|(address, _)| keys.contains(address.key) && !is_local(*address));
-        let mut patched = BTreeSet::new();
         for address in Vec::from_iter(moved.map(|(address, _)| OwnedAddress::new(address))) {
             let address = address.get();
-            if let Part::Range(number) = address.part
-                && self.record(Address::item(address.key, Kind::Whole(number), b"")).is_some()
-            {
-                patched.insert((address.key.to_vec(), Kind::Whole(number)));
-                continue;
-            }
             self.change(address, |item| {
                 if item.version != Version::default() || item.counter.is_some() {
                     item.repeat(stamp);
+                    item.write_if_made_of_ranges(me);
                 }
             });
-        }
-        for (key, kind) in patched {
-            self.write_ranges_as_whole(&key, kind, stamp);
         }
     }
 }
@@ -275,11 +308,8 @@ impl Resync {
         out.stamp(self.has_all);
         self.history.write(&mut out);
         write_records(&self.records, &mut out);
-        if let Some(Keys { idle, evicted }) = &self.full {
-            write_records(idle, &mut out);
-            for key in evicted {
-                out.bytes(key);
-            }
+        if let Some(keys) = &self.full {
+            keys.write(&mut out);
         }
         out.checksum(start);
     }
@@ -289,13 +319,7 @@ impl Resync {
         let (from, writer, to) = (input.region()?, WriterId(input.number()?), WriterId(input.number()?));
         let (clock, has_all, history) = (input.stamp()?, input.stamp()?, History::read(&mut input)?);
         let records = read_records(&mut input)?;
-        let mut full = None;
-        if !input.is_at_end() {
-            let keys = full.insert(Keys { idle: read_records(&mut input)?, evicted: BTreeSet::new() });
-            while !input.is_at_end() {
-                keys.evicted.insert(input.bytes()?.to_vec());
-            }
-        }
+        let full = if input.is_at_end() { None } else { Some(Keys::read(&mut input)?) };
         Ok(Resync { from, writer, to, clock, has_all, history, records, full })
     }
 }

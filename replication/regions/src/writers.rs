@@ -22,13 +22,17 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Writers {
     me: Region,
     pub lineages: Lineages,
-    /// The regions whose resync the pending writer has taken. Like the next three it is not stored.
+    /// The regions whose resync the pending writer has taken. Like all that follows it is not stored.
     pub synced: RegionSet,
     /// A full resync has left out evicted keys, so the others are to send one too.
     pub lacks_keys: bool,
     pub fully_synced: RegionSet,
     /// An operator has chosen the data of these regions wherever the merge cannot decide.
     pub yields_to: RegionSet,
+    /// Their full resyncs have lacked keys of which this slot has copies, which may be old.
+    pub lacking: RegionSet,
+    /// Those of them that are to send nothing, since they could recall such a copy while a region that is not heard yet has a newer one.
+    pub held: RegionSet,
 }
 
 /// What a slot with writers tells a new connection beside its positions.
@@ -50,6 +54,8 @@ pub(crate) struct Pending {
     pub is_synced: bool,
     pub lacks_keys: bool,
     pub yields: bool,
+    /// See [`Writers::held`].
+    pub is_held: bool,
 }
 
 impl Pending {
@@ -139,6 +145,7 @@ impl RegionLedger {
         }
         let accepts = writers.lineages.of(to).accepted() == standing.writer;
         match &standing.pending {
+            Some(pending) if pending.is_held => Step::Wait,
             Some(pending) if !pending.is_synced => {
                 let own = self.history(members);
                 match (own.may_resync(&pending.history), pending.history.may_resync(&own)) {
@@ -220,6 +227,7 @@ impl RegionLedger {
                 is_synced,
                 lacks_keys: writers.lacks_keys && !writers.fully_synced.contains(asker),
                 yields: writers.yields_to.contains(asker),
+                is_held: writers.held.contains(asker),
             }
         });
         let lineage = writers.lineages.of(asker);
@@ -237,10 +245,12 @@ impl RegionLedger {
         let Some(writers) = &self.progress.writers else { return };
         let has_pending = |region: &Region| writers.lineages.of(*region).pending.is_some();
         let is_due = self.is_pending() && writers.synced.contains_all(members.others);
+        let held = writers.regions_to_hold(members.others);
         for lost in members.lost.iter().filter(has_pending).collect::<RegionSet>().iter() {
             self.writers_mut().lineage(lost).pending = None;
             self.repeat_changes_of(RegionSet::default().with(lost), members.me);
         }
+        self.progress.writers.as_mut().expect("it has them").held = held;
         if is_due {
             self.writers_mut().lineage(members.me).confirm();
             self.progress.confirm();
@@ -325,6 +335,20 @@ impl Writers {
             lacks_keys: false,
             fully_synced: none,
             yields_to: none,
+            lacking: none,
+            held: none,
+        }
+    }
+
+    /// A resync that lacks keys is taken once all regions are heard. Its sender's batches wait until the others have sent their keys.
+    pub fn regions_to_hold(&self, others: RegionSet) -> RegionSet {
+        let heard = self.synced.union(self.fully_synced).union(self.lacking);
+        if self.lacks_keys && !self.fully_synced.contains_all(others) {
+            self.lacking.without_all(others.without_all(self.fully_synced))
+        } else if self.fully_synced.is_empty() && !heard.contains_all(others) {
+            self.lacking
+        } else {
+            RegionSet::default()
         }
     }
 
@@ -357,7 +381,7 @@ impl Standing {
         out.number(self.pending.is_some());
         if let Some(pending) = &self.pending {
             pending.history.write(out);
-            for flag in [pending.is_synced, pending.lacks_keys, pending.yields] {
+            for flag in [pending.is_synced, pending.lacks_keys, pending.yields, pending.is_held] {
                 out.number(flag);
             }
         }
@@ -371,7 +395,8 @@ impl Standing {
         if input.flag()? {
             let history = History::read(input)?;
             let (is_synced, lacks_keys, yields) = (input.flag()?, input.flag()?, input.flag()?);
-            standing.pending = Some(Pending { history, is_synced, lacks_keys, yields });
+            let is_held = input.flag()?;
+            standing.pending = Some(Pending { history, is_synced, lacks_keys, yields, is_held });
         }
         Ok(standing)
     }

@@ -6,7 +6,7 @@
 
 use super::histories::{History, RANGES, seeds};
 use super::resyncs::{Commands, Resyncs};
-use super::world::{Copy, Site, region};
+use super::world::{Copy, Site, World, region};
 use crate::{Batch, RegionSet};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,8 @@ enum Faults {
     Anywhere,
 }
 
-/// Each command that adds has a token of its own. `A` is an amount that tells it in a sum, and `E` an element.
+/// Each command that adds has a token of its own. `A` is an amount that tells it in a sum, `E` an element, and `P` a place of
+/// its own in a string.
 const JUDGED: [&[&str]; 7] = [
     &["INCRBY a A"],
     &["INCRBY a A", "INCRBY a A", "INCRBY a A", "DEL a"],
@@ -32,6 +33,7 @@ const JUDGED: [&[&str]; 7] = [
     &["RPUSH a E", "LPUSH a E", "LPOP a", "RPOP a"],
     &["SET a E"],
 ];
+const JUDGED_RANGES: &[&str] = &["SETRANGE a P E"];
 /// A sum in base 4 shows an amount that counts twice, and is exact in a float.
 const COMMANDS_MAX: usize = 26;
 
@@ -113,6 +115,9 @@ impl Story {
         if number == COMMANDS_MAX {
             return;
         }
+        if self.history.world.waits_for(at, "a") {
+            return self.history.note(format!("{at} waits for the evicted key"));
+        }
         let (before, line) = (self.tokens_at(at), self.history.line());
         let present = Vec::from_iter((0..number).filter(|token| has(before, *token)));
         let element = match line.starts_with("SREM") {
@@ -122,6 +127,7 @@ impl Story {
         };
         let line =
             line.replace(" A", &format!(" {}", 1u64 << (2 * number))).replace(" E", &format!(" e{element}"));
+        let line = line.replace(" P", &format!(" {}", 4 * number));
         self.history.world.run(at, &line);
         let (after, is_blind) = (self.tokens_at(at), line.contains("DEL") || line.starts_with("SET"));
         self.commands.push(Command { at, adds: has(after, number), removed: before & !after, is_blind });
@@ -265,8 +271,9 @@ fn has(commands: Commands, number: usize) -> bool {
 
 /// The commands whose additions the text of a key shows. Panics if it shows one twice.
 fn tokens(text: &str) -> Commands {
-    let mut all = Vec::new();
-    for word in text.split(' ').map(|word| word.trim_start_matches("x=")).filter(|word| *word != "-") {
+    let (mut all, text) = (Vec::new(), text.replace("\\x00", " "));
+    for word in text.split_whitespace().map(|word| word.trim_start_matches("x=")).filter(|word| *word != "-")
+    {
         match word.strip_prefix('e') {
             Some(number) => all.push(number.parse().unwrap()),
             None => {
@@ -350,7 +357,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_strings_with_ranges() {
-    for seed in seeds(2000) {
+    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611]) {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
@@ -379,6 +386,102 @@ fn slots_of_an_older_release_get_writers_at_any_moment() {
         story.settle();
         if commands.is_some() && !story.has_chosen {
             story.history.expect_all_additions(seed % 3 == 1);
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn no_range_is_lost_when_another_region_is_restored() {
+    for seed in seeds(2000).chain([2104, 4831, 5330, 8186]) {
+        let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
+        Story::new(seed, faults, Some(JUDGED_RANGES)).run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
+    let rows = [&JUDGED[..], &[JUDGED_RANGES]].concat();
+    for seed in seeds(2000).chain([2082, 5138, 8748, 10_861]) {
+        let mut story =
+            Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());
+        // The judge counts on a third region that keeps its copy.
+        if story.history.world.numbers().len() > 2 {
+            story.history.small = vec![1];
+        }
+        story.run();
+    }
+}
+
+/// Region 0 runs `first` and saves the file that is returned. The last region runs `later`, and region 1 evicts `k`.
+fn evicted_after_save(regions: u8, first: &str, later: &str) -> (World, Copy) {
+    let mut world = World::new(regions);
+    world.use_writers(1);
+    world.run(0, first);
+    world.settle(true);
+    let file = world.site(0).primary.clone();
+    world.now_ms += 10;
+    world.run(regions - 1, later);
+    world.settle(true);
+    world.evict(1, "k");
+    assert_eq!(world.counts.evicted, 1);
+    (world, file)
+}
+
+fn text_after_recalls(mut world: World) -> String {
+    world.cut(RegionSet::default());
+    world.settle(true);
+    world.numbers().into_iter().for_each(|at| world.recall_all(at));
+    world.settle(true);
+    world.agreed().text("k")
+}
+
+#[test]
+fn a_restored_region_answers_no_recall_while_a_third_region_may_have_a_newer_value() {
+    for (first, later, expected) in
+        [("SET k a", "SET k b", "b"), ("HSET k f a", "HSET k f b", "f=b"), ("SADD k a", "SADD k b", "a b")]
+    {
+        for recalls_first in [false, true] {
+            let (mut world, file) = evicted_after_save(3, first, later);
+            world.cut(RegionSet::default().with(region(2)));
+            if recalls_first {
+                world.recall_all(1);
+            }
+            world.restore(0, &file);
+            world.settle(true);
+            assert!(world.waits_for(1, "k"), "{later}");
+            world.settle(true);
+            assert!(world.waits_for(1, "k"), "{later}");
+            assert_eq!(text_after_recalls(world), expected, "{later}");
+        }
+    }
+}
+
+#[test]
+fn a_restored_region_keeps_the_last_copy_of_a_key_that_was_recalled_before_it_started() {
+    for (first, expected) in [("SET k a", "a"), ("HSET k f a", "f=a")] {
+        let (mut world, file) = evicted_after_save(2, first, "SET other b");
+        world.recall_all(1);
+        world.restore(0, &file);
+        assert_eq!(text_after_recalls(world), expected);
+    }
+}
+
+#[test]
+fn what_an_emptied_region_writes_to_an_evicted_key_is_added_to_the_copy_that_is_left() {
+    for (first, line, with_copy, alone) in [
+        ("SET k 1", "INCRBY k 2", "3", "2"),
+        ("SADD k a", "SADD k b", "a b", "b"),
+        ("SET k ab", "SETRANGE k 0 X", "Xb", "X"),
+    ] {
+        for (regions, expected) in [(3, with_copy), (2, alone)] {
+            let (mut world, _) = evicted_after_save(regions, first, "SET other b");
+            world.cut(RegionSet::default().with(region(2)));
+            world.restore(0, &Copy::default());
+            world.run(0, line);
+            world.settle(true);
+            assert_eq!(text_after_recalls(world), expected, "{line} with {regions} regions");
         }
     }
 }

@@ -4,7 +4,7 @@ use super::commands::{Change, LIST, STRING, changes, gap};
 use super::maps::Maps;
 use super::resyncs::{Commands, Resyncs};
 use crate::{
-    Batch, Cursor, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Stamp, Tenure,
+    Batch, Cursor, Kind, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Stamp, Tenure,
     WrittenBatch,
 };
 use proto::WallMs;
@@ -211,6 +211,12 @@ impl World {
             slot.ledger.note_evicted(key.as_bytes(), entry.kind, entry.expiry_ms);
             self.counts.evicted += 1;
         }
+    }
+    /// Whether a write has to wait for a key, which is recalled if it is evicted.
+    pub fn waits_for(&mut self, at: u8, key: &str) -> bool {
+        self.recall_all(at);
+        let kinds = (0..5).map(Kind::Collection).chain([Kind::Whole(0)]);
+        self.site(at).primary.slot.ledger.awaits_recall(key.as_bytes(), kinds, region(at)).is_some()
     }
     pub fn recall_all(&mut self, at: u8) {
         let now = self.now(at);
