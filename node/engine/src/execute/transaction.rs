@@ -140,7 +140,7 @@ pub(super) fn with_watched(session: &Session, slots: &[Slot]) -> SmallVec<[Slot;
     ascending(slots.iter().copied().chain(watched_keys(session).map(Slot::of_key)))
 }
 
-fn watched_keys(session: &Session) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn watched_keys(session: &Session) -> impl Iterator<Item = &[u8]> {
     session.watches.iter().flat_map(|watches| watches.keys.keys()).map(|(_, key)| key.as_slice())
 }
 

@@ -12,7 +12,7 @@ use crate::keys::notes::Opening;
 use proto::Slot;
 use regions::{Members, SlotLedger};
 use std::sync::atomic::Ordering::Relaxed;
-use storage::{ColdValue, Entry, Keyspace, Kind, ValueRef};
+use storage::{ColdValue, Collection, Entry, Keyspace, Kind, Series, ValueRef};
 
 /// The sparse form, with a header and one byte for each register. The dense form is shorter.
 const HYPERLOGLOG_BYTES_MAX: usize = 16 + 16384;
@@ -22,6 +22,8 @@ fn is_replaced_by_additions(entry: Entry<'_>) -> bool {
         Kind::Str => matches!(entry.value(), ValueRef::Str(string) if is_hyperloglog(string)),
         // Consumers make their group at each start, which would set it back.
         Kind::Stream | Kind::Bloom => true,
+        // Commands change the other series of a compaction rule without naming it.
+        Kind::Series => Series::of(entry.value()).is_some_and(|series| series.partners().next().is_some()),
         kind => matches!(kind_of(kind), regions::Kind::Whole(_)),
     }
 }

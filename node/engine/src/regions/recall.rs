@@ -5,6 +5,7 @@
 use super::record::{conclude, recall};
 use super::types::kind_of;
 use super::{DB, Regions};
+use crate::execute::transaction::watched_keys;
 use crate::keys::Keys;
 use crate::spec::{Handler, flag, key};
 use crate::{Args, Error, Outcome, Session, Spec};
@@ -88,7 +89,9 @@ impl Keys<'_> {
             // A router reads these keys to run a command on copies of them.
             return multi.keys().filter_map(|key| self.recall(key)).max();
         }
-        let (mut replaced, mut absence) = (BTreeSet::new(), None);
+        // The client may have read a watched key as missing. Its return makes EXEC fail, and the next attempt finds it.
+        let watched = watched_keys(session).filter(|_| multi.flags() & (flag::WRITE | flag::SCRIPT) != 0);
+        let (mut replaced, mut absence) = (BTreeSet::new(), watched.filter_map(|key| self.recall(key)).max());
         for (spec, args) in &multi.queue {
             let args = Vec::from_iter(args.iter().map(Vec::as_slice));
             let mut keys = Vec::from_iter(keys_of_write(spec, &args));
@@ -106,7 +109,7 @@ impl Keys<'_> {
     }
 
     /// `None`: the key is here as a whole, or no region has it.
-    fn recall(&mut self, key: &[u8]) -> Option<Absence> {
+    pub(crate) fn recall(&mut self, key: &[u8]) -> Option<Absence> {
         let (regions, slot) = (self.regions.filter(|_| self.db == DB)?, Slot::of_key(key));
         let (members, kind) = (regions.members(), self.stored(key).map(|entry| kind_of(entry.kind())));
         let is_coming = |ledger: &RegionLedger| match kind {

@@ -190,6 +190,12 @@ impl<'a> Pattern<'a> {
         }
     }
 
+    /// The key that it names for an element.
+    fn key(&self, element: &[u8]) -> Option<Vec<u8>> {
+        let Pattern::Key { before, after, .. } = self else { return None };
+        Some([before, element, after].concat())
+    }
+
     /// What it names for an element. `Err`: the gate has to be closed first.
     fn value(
         &self,
@@ -315,12 +321,25 @@ impl Elements {
     }
 }
 
+/// Fails while a key that a pattern names is evicted in this region, and has it fetched. STORE would send all regions a wrong result.
+fn recall_named_keys(keys: &mut Keys<'_>, request: &Request, elements: &Elements) -> Result<(), Error> {
+    let patterns = || request.by.iter().chain(&request.get);
+    let named =
+        || patterns().flat_map(|pattern| elements.0.iter().filter_map(|element| pattern.key(element)));
+    // All slots first, since the command may have to run again for them.
+    named().try_for_each(|key| keys.reach(&key))?;
+    named().filter_map(|key| keys.recall(&key)).max().map_or(Ok(()), |absence| Err(absence.error()))
+}
+
 fn sort(cx: &mut Cx, may_store: bool) -> Result<(), Error> {
     let mut request = Request::parse(cx, may_store)?;
     // Patterns may name any number of large values.
     let has_patterns = request.by.is_some() || !request.get.is_empty();
     cx.keys.size_limit.check(if has_patterns { usize::MAX } else { 0 })?;
     let (mut elements, is_set) = Elements::load(cx, &request)?;
+    if request.store.is_some() && cx.keys.may_lack_keys() {
+        recall_named_keys(cx.keys, &request, &elements)?;
+    }
     // The order of a set's members is not defined: where it would show in data or in a script, they are sorted.
     if request.is_unsorted && is_set && (request.store.is_some() || cx.waiting == Waiting::InScript) {
         (request.is_unsorted, request.is_alpha) = (false, true);

@@ -260,3 +260,34 @@ fn a_key_that_has_come_back_stays_for_its_client() {
     evict_all(&mut world);
     assert_eq!(world.run(1, "EXISTS k"), ":0\r\n");
 }
+
+#[test]
+fn sort_stores_nothing_until_the_keys_of_its_patterns_are_fetched() {
+    let mut world = evicted("RPUSH k 1 2; MSET {k}w1 9 {k}w2 8; HSET {k}h1 f a; HSET {k}h2 f b");
+    let line = "SORT k BY {k}w* GET {k}h*->f STORE {k}out";
+    assert_eq!(write(&mut world, line), FETCHING);
+    world.fail_over(1);
+    exchange(&mut world);
+    assert_eq!(attempt(&mut world, line).unwrap(), ":2\r\n");
+    world.settle(line);
+    assert_eq!(world.run(0, "LRANGE {k}out 0 -1"), "*2\r\n$1\r\nb\r\n$1\r\na\r\n");
+}
+
+#[test]
+fn the_series_of_a_compaction_rule_are_not_evicted() {
+    let rule = "TS.CREATE {k}raw; TS.CREATE {k}sum; TS.CREATERULE {k}raw {k}sum AGGREGATION sum 10";
+    let mut world = evicted(&format!("TS.CREATE k; {rule}; TS.ADD {{k}}raw 1 5"));
+    write(&mut world, "TS.ADD {k}raw 11 1");
+    exchange(&mut world);
+    assert_eq!(world.run(0, "TS.GET {k}sum"), "*2\r\n:0\r\n+5\r\n");
+}
+
+#[test]
+fn a_transaction_does_not_replace_a_watched_key_that_it_has_read_as_missing() {
+    let mut world = evicted("SET k 1");
+    let lines = ["WATCH k", "GET k", "MULTI", "SET k 2"];
+    assert_eq!(lines.map(|line| world.run(1, line))[1], "$-1\r\n");
+    assert_eq!(write(&mut world, "EXEC"), "*-1\r\n");
+    assert_eq!(lines.map(|line| world.run(1, line))[1], "$1\r\n1\r\n");
+    assert_eq!(write(&mut world, "EXEC"), "*1\r\n+OK\r\n");
+}
