@@ -10,7 +10,7 @@ use crate::shared::Shared;
 use engine::settings::EvictionPolicy;
 use proto::resp::{Reply, Value};
 use proto::{Slot, lock};
-use regions::{Region, Registry};
+use regions::{Region, RegionSet, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Rooms are equal if they differ by less than this part.
@@ -110,12 +110,13 @@ pub(super) fn is_partial<E: Env>(shared: &Shared<E>) -> bool {
     evicts_alone(shared) || shared.regions.data.sum_of(|own| own.ledger.evicted_keys().len()) > 0
 }
 
-/// Whether each other region has evicted keys for itself alone. Only this one may have them.
-pub(super) fn do_others_lack_keys<E: Env>(shared: &Shared<E>, registry: &Registry) -> bool {
+/// The other regions that have evicted keys for themselves alone.
+pub(super) fn regions_lacking_keys<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
     let beats = lock(&shared.regions.beats);
-    let lacks_keys =
-        |region| beats.answers.get(&region).is_some_and(|all| all.values().any(|answer| answer.lacks_keys));
-    registry.members().others.iter().all(lacks_keys)
+    let lacks_keys = |region: &Region| {
+        beats.answers.get(region).is_some_and(|all| all.values().any(|answer| answer.lacks_keys))
+    };
+    registry.members().others.iter().filter(lacks_keys).collect()
 }
 
 /// How many slots this node fills at a time at a primary of another region. A slot evicts nothing before it is filled, so one with less

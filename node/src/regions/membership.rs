@@ -265,12 +265,17 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
                     .into(),
             );
         }
-        Phase::Online if has_others && caches::do_others_lack_keys(&shared, &registry) => {
-            return Err("ERR The other regions have evicted keys that only this one has. Give one of them as much room as this one, and wait until its evicted_only_here is 0. Or give these keys up with REGION FORGET there".into());
-        }
         Phase::Online | Phase::Leaving if has_others => {
+            if registry.phase == Phase::Online {
+                check_evicted_keys(&shared).await?;
+            }
             set_phase(&shared, Phase::Online, Phase::Leaving).await?;
-            if let Err(why) = drain(&shared, &registry).await {
+            // Again, now that another region which leaves at the same time can see this one's phase.
+            let drained = async {
+                check_evicted_keys(&shared).await?;
+                drain(&shared).await
+            };
+            if let Err(why) = drained.await {
                 return set_phase(&shared, Phase::Leaving, Phase::Online).await.and(Err(why));
             }
             say_goodbye(&shared, &registry)
@@ -347,19 +352,39 @@ pub(crate) fn yield_to<E: Env>(shared: &Shared<E>, name: &str) -> Result<usize, 
     Ok(count)
 }
 
+/// Fails if each region that would stay has evicted keys for itself alone.
+async fn check_evicted_keys<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
+    let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+    let lacking = caches::regions_lacking_keys(shared, &registry);
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    for other in registry.members().others.without_all(lacking).iter() {
+        for address in &registry.regions[&other].addresses {
+            let greeting = hello::say(shared, &registry, other, address).await;
+            if greeting.is_ok_and(|(_, greeting)| greeting.registry.phase == Phase::Online) {
+                return Ok(());
+            }
+        }
+    }
+    Err("ERR The other regions have evicted keys that only this one has, or are leaving or unreachable. Give one of them as much room as this one, and wait until its evicted_only_here is 0. Or give these keys up with REGION FORGET there".into())
+}
+
 /// Waits until all other regions have what all primaries have written.
-async fn drain<E: Env>(shared: &Arc<Shared<E>>, registry: &Registry) -> Result<(), String> {
+async fn drain<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
     holdings(shared, Phase::Leaving.name(), true).await?;
-    let wanted = registry.members().others.iter().count();
-    let (count, step_ms) = (wanted.to_string(), DRAIN_STEP.as_millis().to_string());
     let mut primaries = open_own(shared, true).await.map_err(|why| format!("ERR {why}"))?;
     for _ in 0..DRAIN_STEPS {
-        if shared.regions.data.registry().is_some_and(|own| own.is_copy()) {
+        // Another region may leave meanwhile.
+        let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
+        if registry.is_copy() {
             return Err("ERR This is a copy of the region. REGION DETACH makes it a plain server".into());
         }
+        let wanted = registry.members().others.iter().count();
+        let (count, step_ms) = (wanted.to_string(), DRAIN_STEP.as_millis().to_string());
         for other in registry.members().others.iter() {
             if let count @ 1.. = status::slots_stopped(shared, other) {
-                return Err(format!("ERR {}", status::stop_text(registry, other, count)));
+                return Err(format!("ERR {}", status::stop_text(&registry, other, count)));
             }
         }
         let now = shared.env.now().mono;
