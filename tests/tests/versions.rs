@@ -182,19 +182,34 @@ fn an_earlier_release_in_another_region_is_known_by_its_level() {
         return;
     }
     let args = &[ARGS, &["--region-home", "eu:* eu us:* us"]].concat();
-    let (eu, mut us) = (Server::shoal(args), Server::start_binary(&earlier_release(), args));
-    regions::unite(&[&eu, &us]);
+    let [mut us, mut asia] = [(); 2].map(|()| Server::start_binary(&earlier_release(), args));
+    let eu = Server::shoal(args);
+    regions::unite(&[&eu, &us, &asia]);
     let (before, old_level) = (earlier_release(), level_of(&us));
     for (program, level) in [(&*before, &*old_level), (shoal_binary(), "10"), (&*before, &*old_level)] {
         us.shut_down("SAVE");
         us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));
-        regions::settle(&[&eu, &us], 1);
+        regions::settle(&[&eu, &us], 2);
         assert_eq!(regions::link(&eu, "us", "feature_level"), level);
         for (region, key) in [(&eu, "us:key"), (&us, "eu:key")] {
             let script = format!("EVAL return(redis.call('set',KEYS[1],1)) 1 {key}");
             eventually("the other region runs it as the home", || region.run(&script) == "OK");
         }
     }
-    assert_eq!([&eu, &us].map(|region| region.run("GET count")), ["6", "6"]);
+    assert_eq!([&eu, &us, &asia].map(|region| region.run("GET count")), ["6"; 3]);
+
+    // Once all are upgraded, a region goes back only by leaving.
+    for region in [&mut us, &mut asia] {
+        region.shut_down("SAVE");
+        region.restart_as(shoal_binary(), args);
+        region.client().ok("INCR count");
+    }
+    eventually("the ledgers are new", || us.log().contains("All regions have feature level 10"));
+    regions::settle(&[&eu, &us, &asia], 2);
+    assert_eq!([&eu, &us, &asia].map(|region| region.run("GET count")), ["8"; 3]);
+    regions::tool(&us, &["leave"]);
+    us.shut_down("SAVE");
+    us.restart_as(&before, args);
+    assert_eq!(us.run("INCR count"), "9");
 }
