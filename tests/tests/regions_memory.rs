@@ -194,9 +194,8 @@ fn what_is_kept_for_a_region_that_is_away_is_dropped_at_the_limit_and_both_keep_
     eventually("no slot waits", || all.iter().all(|own| number(own, "slots_to_refill") == 0));
 }
 
-#[test]
-#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
-fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_both() {
+/// Two regions of 0.3.0 have both dropped changes in a partition. So many of them are upgraded before it ends.
+fn heal_after_both_have_dropped(upgraded: usize) -> [Server; 2] {
     let [mut eu, mut us] = start_dropping(&["--region-ledger-max", "1", "--appendonly", "yes"]);
     write(&eu, &["HSET shared old 1"]);
     settle(&[&eu], 1);
@@ -205,7 +204,7 @@ fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_bot
     write(&eu, &["HSET shared eu 1", "SET only-eu 1"]);
     write(&us, &["HSET shared us 1", "SET only-us 1 EX 900"]);
     rest(&[&eu, &us]);
-    for server in [&mut eu, &mut us] {
+    for server in [&mut us, &mut eu].into_iter().take(upgraded) {
         // No reply waits for the record of the drop, so a killed server's log may lack it.
         server.shut_down("");
         start_upgraded(server);
@@ -213,10 +212,27 @@ fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_bot
     }
     tool(&eu, &["resume", "us"]);
     tool(&us, &["resume", "eu"]);
-    all_come_to(&[&eu, &us], "HMGET shared old eu us", "1 1 1");
     all_come_to(&[&eu, &us], "MGET only-eu only-us", "1 1");
     assert_ne!(eu.run("TTL only-us"), "-1");
+    [eu, us]
+}
+
+#[test]
+#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
+fn regions_that_have_both_passed_the_limit_keep_the_new_keys_and_elements_of_both() {
+    let [eu, us] = heal_after_both_have_dropped(1);
+    all_come_to(&[&eu, &us], "HMGET shared old eu us", "1 1 1");
     assert!(us.log().contains("Both sides of a network partition have exceeded region-ledger-max"));
+}
+
+#[test]
+#[ignore = "needs the server of 0.3.0 in SHOAL_BEFORE"]
+fn upgraded_regions_that_have_both_passed_the_limit_keep_their_data_until_one_yields() {
+    let [eu, us] = heal_after_both_have_dropped(2);
+    regions::wait_for_link(&us, "eu", "stopped");
+    assert_eq!([&eu, &us].map(|region| region.run("HMGET shared old eu us")), ["1 1 (nil)", "1 (nil) 1"]);
+    tool(&us, &["yield", "eu"]);
+    all_come_to(&[&eu, &us], "HMGET shared old eu us", "1 1 (nil)");
 }
 
 #[test]
