@@ -185,23 +185,25 @@ fn an_earlier_release_in_another_region_is_known_by_its_level() {
     let [mut us, mut asia] = [(); 2].map(|()| Server::start_binary(&earlier_release(), args));
     let eu = Server::shoal(args);
     regions::unite(&[&eu, &us, &asia]);
+    // The others keep the old ledgers until this one is upgraded too.
+    asia.shut_down("SAVE");
     let (before, old_level) = (earlier_release(), level_of(&us));
     for (program, level) in [(&*before, &*old_level), (shoal_binary(), "10"), (&*before, &*old_level)] {
         us.shut_down("SAVE");
         us.restart_as(program, args);
         [&eu, &us].iter().for_each(|region| _ = region.client().ok("INCR count"));
-        regions::settle(&[&eu, &us], 2);
+        regions::settle(&[&eu, &us], 1);
         assert_eq!(regions::link(&eu, "us", "feature_level"), level);
         for (region, key) in [(&eu, "us:key"), (&us, "eu:key")] {
             let script = format!("EVAL return(redis.call('set',KEYS[1],1)) 1 {key}");
             eventually("the other region runs it as the home", || region.run(&script) == "OK");
         }
     }
-    assert_eq!([&eu, &us, &asia].map(|region| region.run("GET count")), ["6"; 3]);
+    assert_eq!([&eu, &us].map(|region| region.run("GET count")), ["6", "6"]);
 
     // Once all are upgraded, a region goes back only by leaving.
+    us.shut_down("SAVE");
     for region in [&mut us, &mut asia] {
-        region.shut_down("SAVE");
         region.restart_as(shoal_binary(), args);
         region.client().ok("INCR count");
     }
