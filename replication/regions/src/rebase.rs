@@ -64,7 +64,7 @@ impl RegionLedger {
                 || news.get(key).is_some_and(|own| is_prolonged(own, sent.get(key)))
         };
         let kept = BTreeSet::from_iter(keys.iter().filter(|key| is_kept(key)).cloned());
-        // Then they may count as evicted only because an earlier sender has evicted them.
+        // Keys that are listed as evicted because of an earlier resync take this sender's values.
         let lacked_keys = self.progress.writers.as_ref().is_some_and(|own| own.lacks_keys);
         let forked = self.take_progress(members, (history, resync));
         self.records = Records::default();

@@ -152,7 +152,8 @@ impl RegionLedger {
             return Err(ResyncRefusal::Outdated);
         };
         let (history, yields) = (self.history(members), writers.yields_to.contains(resync.from));
-        let needs_keys = yields || !history.covers(&resync.history);
+        let lacks_keys = writers.lacks_keys && !writers.fully_synced.contains(resync.from);
+        let needs_keys = yields || lacks_keys || !history.covers(&resync.history);
         let is_covered = yields || resync.history.may_resync(&history);
         if !members.others.contains(resync.from) || !is_covered || needs_keys && resync.full.is_none() {
             return Err(ResyncRefusal::Outdated);

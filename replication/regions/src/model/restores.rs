@@ -406,10 +406,8 @@ fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
     for seed in seeds(2000).chain([2082, 5138, 8748, 10_861]) {
         let mut story =
             Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());
-        // The judge counts on a third region that keeps its copy.
-        if story.history.world.numbers().len() > 2 {
-            story.history.small = vec![1];
-        }
+        // The judge counts on the last region, which keeps its copy.
+        story.history.small = Vec::from_iter(1..story.history.world.numbers().len() as u8 - 1);
         story.run();
     }
 }
