@@ -330,7 +330,11 @@ REGION_CASES = [
         Case(alert, state("shoal_region_state", "online", name), summary, labels={"state": name})
         for alert, name, summary in [
             ("ShoalRegionCopy", "copy", "NODE of NAME is a copy of a region that runs elsewhere, and takes no writes"),
-            ("ShoalRegionMending", "mending", "NODE of NAME has lost data, and other regions have not brought all of it back yet"),
+            (
+                "ShoalRegionMending",
+                "mending",
+                "NODE of NAME has lost data, and other regions have not brought all of it back yet",
+            ),
             (
                 "ShoalRegionBehind",
                 "behind",
