@@ -337,7 +337,7 @@ fn writers_agree_after_copies_have_spoken() {
 fn writers_agree_after_restores_and_copies_in_all_regions() {
     run_all(
         Faults::Anywhere,
-        &[1300, 13_424, 21_995, 23_916, 24_430, 37_710, 106_830, 112_533, 173_703, 174_364],
+        &[1300, 13_424, 21_995, 23_916, 24_430, 37_710, 106_830, 112_533, 173_703, 174_364, 214_029],
     );
 }
 
