@@ -129,7 +129,7 @@ impl Story {
             line.replace(" A", &format!(" {}", 1u64 << (2 * number))).replace(" E", &format!(" e{element}"));
         let line = line.replace(" P", &format!(" {}", 4 * number));
         self.history.world.run(at, &line);
-        let (after, is_blind) = (self.tokens_at(at), line.contains("DEL") || line.starts_with("SET"));
+        let (after, is_blind) = (self.tokens_at(at), line.contains("DEL") || line.starts_with("SET "));
         self.commands.push(Command { at, adds: has(after, number), removed: before & !after, is_blind });
         self.history.world.site(at).primary.known |= 1 << number;
         *self.history.world.resyncs().made.entry(at).or_default() |= 1 << number;
