@@ -117,7 +117,7 @@ pub(crate) fn top_of(range: &Item) -> Stamp {
 }
 
 impl Item {
-    /// Turns the removal of a string that ranges have made anew into a write of the same time, which hides no more ranges. A region that
+    /// Turns the removal of a string that ranges have made anew into a write right above it, which hides no later range. A region that
     /// has forgotten the removal would take its repetition for another one.
     pub(crate) fn write_if_made_of_ranges(&mut self, me: Region) {
         if self.version.is_removed() && self.is_written && self.expired != Some(RECALL) {
