@@ -201,7 +201,7 @@ fn removal_of(key: &[u8], kind: Kind) -> Address<'_> {
     }
 }
 
-fn is_recall(item: &Item) -> bool {
+pub(crate) fn is_recall(item: &Item) -> bool {
     item.expired == Some(RECALL) && item.version.is_removed()
 }
 

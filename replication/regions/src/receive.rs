@@ -1,7 +1,7 @@
 //! Merges a batch from another region into the ledger and the keyspace.
 
 use crate::address::{Address, OwnedAddress, Part};
-use crate::evicted::RECALL;
+use crate::evicted::{RECALL, is_recall};
 use crate::item::{Item, Version};
 use crate::ledger::replacement;
 use crate::ranges::time_of;
@@ -278,6 +278,10 @@ impl Merge<'_> {
 
     /// Writes an item again that `removal` would remove by an expiry time which this region has replaced (R14).
     fn revive_if_prolonged(&mut self, key: &[u8], kind: Kind, own: &mut Item, removal: &Item) {
+        // A region that waits for the key itself has only the ranges or increments that have arrived meanwhile.
+        if is_recall(own) && is_recall(removal) {
+            return;
+        }
         // A whole value may have the stamp of its key's expiry time, and has no time of its own.
         let has_run_out = matches!(kind, Kind::Collection(_)) && removal.has_run_out();
         let is_refused = |own: &Item| match has_run_out && removal.version.is_removed() {
