@@ -515,12 +515,10 @@ impl Sieve<'_> {
             // They are in the sender's value, which this write replaces.
             item.value = settled.shown(kind, values);
             // A third region may have this write with these increments on top, and would send them again.
-            if self.yields {
-                item.version = settled.version_of_sum();
-                for (region, total) in settled.counter.iter().flat_map(|counter| counter.totals.iter()) {
-                    new.totals.set(region, total);
-                    new.seen.set(region, total);
-                }
+            item.version = settled.version_of_sum();
+            for (region, total) in settled.counter.iter().flat_map(|counter| counter.totals.iter()) {
+                new.totals.set(region, total);
+                new.seen.set(region, total);
             }
         }
         item.counter = (new.totals != no_totals).then(|| Box::new(new));

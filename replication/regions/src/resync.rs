@@ -159,13 +159,10 @@ impl RegionLedger {
             return Err(ResyncRefusal::Outdated);
         }
         let is_in_doubt = !yields && (writers.lacks_keys || writers.fully_synced.is_empty());
-        if is_in_doubt && resync.full.as_ref().is_some_and(|full| keys.iter().any(|key| full.lacks(key))) {
-            let writers = self.writers_mut();
-            writers.lacking = writers.lacking.with(resync.from);
-            writers.held = writers.regions_to_hold(members.others);
-            if writers.held.contains(resync.from) {
-                return Err(ResyncRefusal::Outdated);
-            }
+        if let Some(full) = resync.full.as_ref().filter(|_| is_in_doubt)
+            && self.puts_off(keys, members.others, (resync.from, full))
+        {
+            return Err(ResyncRefusal::Outdated);
         }
         let received = match resync.full {
             Some(_) => self.rebase((values, keys), members, (&history, resync), now)?,
@@ -182,6 +179,31 @@ impl RegionLedger {
 }
 
 impl RegionLedger {
+    /// Whether a full resync has to wait for other regions, because it lacks keys of which this slot has copies that may be old.
+    fn puts_off(&mut self, keys: &[Vec<u8>], others: RegionSet, (from, full): (Region, &Keys)) -> bool {
+        let lacked = || keys.iter().filter(|key| full.lacks(key));
+        if lacked().next().is_none() {
+            return false;
+        }
+        let writers = self.writers_mut();
+        writers.lacking = writers.lacking.with(from);
+        writers.held = writers.regions_to_hold(others);
+        if writers.held.contains(from) {
+            return true;
+        }
+        // The merge would answer a recall with this slot's copy. So the others send their keys first.
+        if !lacked()
+            .any(|key| full.recalled.contains(key) && writers.may_get_newer(key, others.without(from)))
+        {
+            return false;
+        }
+        writers.put_off.insert(from, lacked().cloned().collect());
+        if !writers.lacks_keys {
+            (writers.lacks_keys, writers.synced) = (true, RegionSet::default());
+        }
+        true
+    }
+
     fn merge_partial(
         &mut self,
         values: &mut dyn Values,
@@ -292,6 +314,10 @@ impl Resync {
     /// The sender's clock.
     pub fn newest(&self) -> Stamp {
         self.clock
+    }
+    /// The keys that exist, and that the sender has evicted.
+    pub fn lacked_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.full.iter().flat_map(|full| full.evicted.keys().chain(&full.recalled)).map(Vec::as_slice)
     }
     /// Its records, and its items without one.
     pub fn sent(&self) -> [SentRecords<'_>; 2] {

@@ -17,15 +17,18 @@ use proto::WallMs;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Is added to the region's number where [`Writers::lacks_keys`] is stored.
+const LACKS_KEYS: u8 = 64;
+
 /// What a slot knows of the writers of all regions.
 #[derive(Clone, Debug)]
 pub(crate) struct Writers {
     me: Region,
     pub lineages: Lineages,
+    /// A full resync has left out evicted keys, so the others are to send one too. It holds for later writers, until one is confirmed.
+    pub lacks_keys: bool,
     /// The regions whose resync the pending writer has taken. Like all that follows it is not stored.
     pub synced: RegionSet,
-    /// A full resync has left out evicted keys, so the others are to send one too.
-    pub lacks_keys: bool,
     pub fully_synced: RegionSet,
     /// An operator has chosen the data of these regions wherever the merge cannot decide.
     pub yields_to: RegionSet,
@@ -33,6 +36,8 @@ pub(crate) struct Writers {
     pub lacking: RegionSet,
     /// Those of them that are to send nothing, since they could recall such a copy while a region that is not heard yet has a newer one.
     pub held: RegionSet,
+    /// The regions whose resync was put off for a recall, each with the keys of this slot that it has lacked.
+    pub put_off: BTreeMap<Region, BTreeSet<Vec<u8>>>,
 }
 
 /// What a slot with writers tells a new connection beside its positions.
@@ -89,7 +94,7 @@ impl RegionLedger {
         let mut writers = self.progress.writers.take().map_or_else(|| Writers::new(me), |own| *own);
         // The ledger may be that of the region from which this one was filled.
         let (is_own, position) = (writers.me == me, self.progress.positions().of(me));
-        writers = Writers { lineages: writers.lineages, ..Writers::new(me) };
+        writers = Writers { lineages: writers.lineages, lacks_keys: writers.lacks_keys, ..Writers::new(me) };
         let lineage = writers.lineage(me);
         match is_own {
             true => lineage.advance(lineage.accepted(), clock),
@@ -252,7 +257,9 @@ impl RegionLedger {
         }
         self.progress.writers.as_mut().expect("it has them").held = held;
         if is_due {
-            self.writers_mut().lineage(members.me).confirm();
+            let writers = self.writers_mut();
+            writers.lineage(members.me).confirm();
+            (writers.lacks_keys, writers.put_off) = (false, BTreeMap::new());
             self.progress.confirm();
         }
     }
@@ -337,6 +344,7 @@ impl Writers {
             yields_to: none,
             lacking: none,
             held: none,
+            put_off: BTreeMap::new(),
         }
     }
 
@@ -352,6 +360,12 @@ impl Writers {
         }
     }
 
+    /// Whether a region that has not sent its keys yet may have a newer copy of this key than the slot.
+    pub fn may_get_newer(&self, key: &[u8], others: RegionSet) -> bool {
+        let lacks_it = |region| self.put_off.get(&region).is_some_and(|keys| keys.contains(key));
+        !others.without_all(self.fully_synced).iter().all(lacks_it)
+    }
+
     pub fn me(&self) -> Region {
         self.me
     }
@@ -363,12 +377,13 @@ impl Writers {
     }
 
     pub fn write(&self, out: &mut Out<'_>) {
-        out.number(self.me.number());
+        out.number(self.me.number() + if self.lacks_keys { LACKS_KEYS } else { 0 });
         self.lineages.write(out);
     }
     pub fn read(input: &mut In<'_>) -> Result<Writers, Damaged> {
-        let me = input.region()?;
-        Ok(Writers { lineages: Lineages::read(input)?, ..Writers::new(me) })
+        let number: u8 = input.number()?;
+        let (me, lacks_keys) = (Region::new(number & !LACKS_KEYS).ok_or(Damaged)?, number & LACKS_KEYS != 0);
+        Ok(Writers { lineages: Lineages::read(input)?, lacks_keys, ..Writers::new(me) })
     }
 }
 

@@ -261,7 +261,10 @@ fn take(
     let records = regions.cell(slot).ledger.as_ref().map_or(0, |own| own.ledger.len());
     cx.keys.size_limit.check(bytes.len() / BYTES_PER_ELEMENT + records)?;
     let resync = Resync::decode(bytes).map_err(|_| DAMAGED)?;
-    if resync.sender() != sender || !resync.sent().into_iter().all(|records| is_valid(records, slot, cx)) {
+    if resync.sender() != sender
+        || !resync.sent().into_iter().all(|records| is_valid(records, slot, cx))
+        || resync.lacked_keys().any(|key| Slot::of_key(key) != slot)
+    {
         return Err(DAMAGED);
     }
     check_clock(regions, slot, (sender, resync.newest()), cx)?;

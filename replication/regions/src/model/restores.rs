@@ -403,12 +403,39 @@ fn no_range_is_lost_when_another_region_is_restored() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
     let rows = [&JUDGED[..], &[JUDGED_RANGES]].concat();
-    for seed in seeds(2000).chain([2082, 5138, 8748, 10_861]) {
+    for seed in seeds(2000).chain([2082, 2455, 5138, 8748, 10_861]) {
         let mut story =
             Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());
         // The judge counts on the last region, which keeps its copy.
         story.history.small = Vec::from_iter(1..story.history.world.numbers().len() as u8 - 1);
         story.run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_while_all_regions_but_one_evict() {
+    let rows = [&JUDGED[..], &[JUDGED_RANGES; 2]].concat();
+    for seed in seeds(2000) {
+        let mut story = Story::new(seed, Faults::Restarts, Some(rows[seed as usize % rows.len()]));
+        story.history.small = Vec::from_iter(0..story.history.world.numbers().len() as u8 - 1);
+        story.run();
+    }
+}
+
+#[test]
+fn a_region_that_waits_for_a_string_answers_no_recall_with_the_ranges_that_it_has_got() {
+    for (first, second) in [(0, 1), (1, 0)] {
+        let (mut world, _) = evicted_after_save(3, "SET k abc", "SET other b");
+        world.evict(0, "k");
+        world.run(2, "SETRANGE k 1 X");
+        world.recall_all(first);
+        world.now_ms += 10;
+        world.recall_all(second);
+        for (from, to) in [(2, 0), (2, 1), (0, 1), (1, 0)] {
+            world.flow(from, to, RegionSet::default());
+        }
+        assert_eq!(text_after_recalls(world), "aXc");
     }
 }
 
@@ -482,4 +509,68 @@ fn what_an_emptied_region_writes_to_an_evicted_key_is_added_to_the_copy_that_is_
             assert_eq!(text_after_recalls(world), expected, "{line} with {regions} regions");
         }
     }
+}
+
+/// Region 2 is restored with old copies of `k` and `other`. Regions 0 and 1 have each evicted one of them, and have the other's newer value.
+fn restored_beside_two_that_evict(recalling: &[u8]) -> World {
+    let mut world = World::new(3);
+    world.use_writers(1);
+    let mut files = Vec::new();
+    for value in ["a", "b"] {
+        world.now_ms += 10;
+        world.run(0, &format!("SET k {value}"));
+        world.run(0, &format!("SET other {value}"));
+        world.settle(true);
+        files.push(world.site(2).primary.clone());
+    }
+    world.evict(0, "k");
+    world.evict(1, "other");
+    for at in recalling {
+        world.recall_all(*at);
+    }
+    world.restore(2, &files[0]);
+    world
+}
+
+/// These regions exchange what they have with region 2, in this order.
+fn hear(world: &mut World, regions: &[u8]) {
+    for from in regions {
+        world.flow(*from, 2, RegionSet::default());
+        world.flow(2, *from, RegionSet::default());
+    }
+}
+
+fn expect_newer_values(mut world: World) {
+    world.settle(true);
+    assert_eq!(world.sites[&2].primary.maps.text("other"), "b");
+    assert_eq!(text_after_recalls(world), "b");
+}
+
+#[test]
+fn a_restart_between_two_full_resyncs_keeps_no_old_copy_of_an_evicted_key() {
+    let mut world = restored_beside_two_that_evict(&[]);
+    hear(&mut world, &[0, 1]);
+    assert_eq!(world.resyncs().full, 1);
+    let between = world.site(2).primary.clone();
+    world.restore(2, &between);
+    expect_newer_values(world);
+}
+
+#[test]
+fn a_recall_in_a_full_resync_waits_for_the_keys_of_a_third_region_that_also_evicts() {
+    for recalling in [&[0][..], &[1], &[0, 1]] {
+        let mut world = restored_beside_two_that_evict(recalling);
+        hear(&mut world, &[0, 1, 1, 0, 0, 1]);
+        expect_newer_values(world);
+    }
+}
+
+#[test]
+fn a_restored_region_answers_a_recall_of_all_other_regions_with_the_last_copy() {
+    let (mut world, file) = evicted_after_save(3, "SET k a", "SET other b");
+    world.evict(2, "k");
+    world.recall_all(1);
+    world.recall_all(2);
+    world.restore(0, &file);
+    assert_eq!(text_after_recalls(world), "a");
 }

@@ -14,6 +14,8 @@ pub struct Resyncs {
     on_the_way: BTreeMap<(u8, u8), (Resync, Commands)>,
     /// The links that wait for an operator, each with the side that is to yield first.
     pub stopped: BTreeSet<(u8, u8)>,
+    /// How often each link's resync was put off since one was taken. After some it rests, so that all links can come to rest.
+    pub put_off: BTreeMap<(u8, u8), usize>,
     /// The commands of each region.
     pub made: BTreeMap<u8, Commands>,
     /// What regions have had when they sent a batch: for certain, and as the text of the key `a`.
@@ -33,9 +35,10 @@ impl Resyncs {
 impl World {
     /// From now on the slot has writers in all regions.
     pub fn use_writers(&mut self, seed: u64) {
-        let (on_the_way, stopped, made, reported, partial, full, events) = Default::default();
+        let (on_the_way, stopped, put_off, made, reported, partial, full, events) = Default::default();
+        let ids = SplitMix(seed);
         self.resyncs =
-            Some(Resyncs { ids: SplitMix(seed), on_the_way, stopped, made, reported, partial, full, events });
+            Some(Resyncs { ids, on_the_way, stopped, put_off, made, reported, partial, full, events });
         self.links.clear();
         for at in self.numbers() {
             self.begin_writer(at);
@@ -91,6 +94,7 @@ impl World {
                 self.begin_writer(from);
             }
             Step::Resync if self.resyncs().stopped.contains(&(to, from)) => return Some(false),
+            Step::Resync if self.resyncs().put_off.get(&(from, to)) >= Some(&8) => return Some(false),
             Step::Resync => self.send_resync(from, to, &theirs),
         }
         Some(true)
@@ -133,6 +137,7 @@ impl World {
                 SlotLedger::take_changes(slot, None);
                 site.primary.known |= known;
                 self.resyncs().full += 1;
+                self.resyncs().put_off.clear();
                 self.end_links_of(to);
             }
             Ok(_) => {
@@ -141,9 +146,13 @@ impl World {
             }
             Err(refusal) => {
                 assert_eq!(*maps, before, "a resync that is refused changes nothing");
-                if matches!(refusal, ResyncRefusal::Undecided(_)) {
-                    self.resyncs().stopped.insert((to, from));
+                match refusal {
+                    ResyncRefusal::Undecided(_) => _ = self.resyncs().stopped.insert((to, from)),
+                    ResyncRefusal::Outdated => *self.resyncs().put_off.entry((from, to)).or_default() += 1,
                 }
+                // A node tells each region which slots wait for its resync.
+                let ledger = &self.sites[&to].primary.slot.ledger;
+                self.links.retain(|(from, own), _| *own != to || ledger.is_synced_with(region(*from)));
             }
         }
         self.resyncs().events += &event;

@@ -443,6 +443,9 @@ impl World {
     /// Lets all links work until none has news. `forgets`: regions forget what they may.
     pub fn settle(&mut self, forgets: bool) {
         const ROUNDS_MAX: usize = 30;
+        if let Some(resyncs) = &mut self.resyncs {
+            resyncs.put_off.clear();
+        }
         for _ in 0..ROUNDS_MAX {
             let flows = self
                 .pairs()
