@@ -203,12 +203,10 @@ impl<'a> Pattern<'a> {
         element: &[u8],
         repeats: &mut Repeats,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let (before, after, field) = match self {
-            Pattern::Element => return repeats.note(element).map(|()| Some(element.to_vec())),
-            Pattern::Nothing => return Ok(None),
-            Pattern::Key { before, after, field } => (before, after, field),
-        };
-        let key = [before, element, after].concat();
+        if let Pattern::Element = self {
+            return repeats.note(element).map(|()| Some(element.to_vec()));
+        }
+        let (Pattern::Key { field, .. }, Some(key)) = (self, self.key(element)) else { return Ok(None) };
         keys.reach(&key)?;
         let (at_ms, may_note_more) = (keys.fields_at(), keys.may_note_more());
         let entry = match keys.read(&key) {
