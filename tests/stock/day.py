@@ -35,6 +35,8 @@ from harness import check
 
 # Between two events, in seconds.
 CALM_S = 3, 12
+# Of the new release, while Sidekiq takes jobs.
+RESTARTS = 3
 
 
 def run(earlier: Path, minutes: float, draw: random.Random, diary: Diary) -> None:
@@ -46,6 +48,8 @@ def run(earlier: Path, minutes: float, draw: random.Random, diary: Diary) -> Non
         stack.callback(diary.stop)
         time.sleep(CALM_S[1])
         operator.upgrade()
+        for _ in range(RESTARTS):
+            operator.restart("rolling restart")
         plateau = Plateau(operator.spared, diary)
         events = [operator.kill_primary, operator.kill_replicas, operator.kill_most, operator.reshard, drill.run]
         while True:

@@ -25,10 +25,17 @@ class Operator:
         self.spared = [draw.choice(shard) for shard in deployment.shards()]
 
     def upgrade(self) -> None:
-        """Follows "Upgrade a cluster" in docs/upgrades.md. This thread is the service manager that starts what has stopped."""
+        """Follows "Upgrade a cluster" in docs/upgrades.md, which has Sidekiq pause while a router of 0.3.0 shuts down."""
+        self.deployment.install(Path(SERVER).resolve())
+        with self.jobs.closed_gate():
+            self.restart("upgrade")
+        programs = {Path(f"/proc/{node.process.pid}/exe").resolve() for node in self.deployment.nodes}
+        check(programs == {Path(SERVER).resolve()}, f"the nodes run {programs}")
+
+    def restart(self, what: str) -> None:
+        """A rolling restart. This thread is the service manager that starts what has stopped."""
         deployment = self.deployment
-        with self.diary.disturbance("upgrade"), ThreadPoolExecutor(1) as pool:
-            deployment.install(Path(SERVER).resolve())
+        with self.diary.disturbance(what), ThreadPoolExecutor(1) as pool:
             restart = pool.submit(deployment.tool, "cluster", "restart", deployment.address(), "--yes")
             while not restart.done():
                 for node in deployment.nodes:
@@ -38,8 +45,6 @@ class Operator:
                 time.sleep(0.1)
             restart.result()
             deployment.wait_whole()
-        programs = {Path(f"/proc/{node.process.pid}/exe").resolve() for node in deployment.nodes}
-        check(programs == {Path(SERVER).resolve()}, f"the nodes run {programs}")
 
     def kill_primary(self) -> None:
         """It comes back at once, or when it has been replaced."""
