@@ -44,6 +44,20 @@ fn evict_all(server: &Server) {
 }
 
 #[test]
+fn a_region_cannot_leave_with_the_only_copy_of_evicted_keys() {
+    let [eu, us] = regions::start(&[]);
+    write(&eu, &["MSET a 1 b 2"]);
+    settle(&[&eu], 1);
+    rest(&[&eu, &us]);
+    evict_all(&us);
+    eventually("the other region knows it", || regions::link(&eu, "us", "evicted_only_there") == "2");
+    assert!(regions::tool_fails(&eu, &["leave"]).contains("have evicted keys that only this one has"));
+    assert_eq!([us.run("INCR a"), us.run("INCR b")], ["2", "3"]);
+    eventually("it lacks no key", || regions::link(&eu, "us", "evicted_only_there") == "0");
+    assert!(tool(&eu, &["leave"]).contains("Region eu has left"));
+}
+
+#[test]
 fn a_write_to_an_evicted_key_waits_for_it_or_is_refused() {
     let [eu, us] = regions::start(&[]);
     write(&eu, &["MSET log abc count 7 script 1 apart 1", "SADD admins ann bob"]);

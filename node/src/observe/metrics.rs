@@ -307,6 +307,12 @@ impl Metrics {
                 "Time since all slots were compared with the region; -1 if they never were.",
             ),
             (
+                "evicted_only_there",
+                "shoal_region_evicted_only_there",
+                G,
+                "Keys that the region's primaries with a link from this node have evicted for themselves alone.",
+            ),
+            (
                 "sent_bytes",
                 "shoal_region_sent_bytes_total",
                 C,

@@ -10,7 +10,7 @@ use crate::shared::Shared;
 use engine::settings::EvictionPolicy;
 use proto::resp::{Reply, Value};
 use proto::{Slot, lock};
-use regions::{Region, RegionSet, Registry};
+use regions::{Region, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Rooms are equal if they differ by less than this part.
@@ -110,13 +110,11 @@ pub(super) fn is_partial<E: Env>(shared: &Shared<E>) -> bool {
     evicts_alone(shared) || shared.regions.data.sum_of(|own| own.ledger.evicted_keys().len()) > 0
 }
 
-/// The other regions that have evicted keys for themselves alone.
-pub(super) fn regions_lacking_keys<E: Env>(shared: &Shared<E>, registry: &Registry) -> RegionSet {
+/// How many keys the primaries of another region to which this node has links have evicted for themselves alone.
+pub(super) fn evicted_keys_of<E: Env>(shared: &Shared<E>, region: Region) -> i64 {
     let beats = lock(&shared.regions.beats);
-    let lacks_keys = |region: &Region| {
-        beats.answers.get(region).is_some_and(|all| all.values().any(|answer| answer.lacks_keys))
-    };
-    registry.members().others.iter().filter(lacks_keys).collect()
+    let answers = beats.answers.get(&region).into_iter().flat_map(|all| all.values());
+    answers.fold(0, |sum, answer| answer.evicted_keys.saturating_add(sum))
 }
 
 /// How many slots this node fills at a time at a primary of another region. A slot evicts nothing before it is filled, so one with less

@@ -646,7 +646,7 @@ impl<E: Env> Link<E> {
         let answer = Answer {
             silent: detours,
             cache: Cache::read(cache),
-            lacks_keys: cache.get(2).and_then(Value::as_int) > Some(0),
+            evicted_keys: cache.get(2).and_then(Value::as_int).unwrap_or(0),
         };
         self.shared.regions.note_answer(self.route.to, &self.route.address, answer);
         if !std::mem::replace(&mut self.detours, detours).contains_all(detours) {

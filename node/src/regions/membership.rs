@@ -11,7 +11,7 @@ use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 use futures_util::future::join_all;
 use proto::resp::Value;
 use proto::{FeatureLevel, Slot};
-use regions::{Member, Phase, Region, Registry, WIRE_VERSION};
+use regions::{Member, Phase, Region, RegionSet, Registry, WIRE_VERSION};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -355,11 +355,13 @@ pub(crate) fn yield_to<E: Env>(shared: &Shared<E>, name: &str) -> Result<usize, 
 /// Fails if each region that would stay has evicted keys for itself alone.
 async fn check_evicted_keys<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
     let registry = shared.regions.data.registry().ok_or_else(|| NO_REGION.to_string())?;
-    let lacking = caches::regions_lacking_keys(shared, &registry);
+    let others = registry.members().others;
+    let lacking =
+        RegionSet::from_iter(others.iter().filter(|other| caches::evicted_keys_of(shared, *other) > 0));
     if lacking.is_empty() {
         return Ok(());
     }
-    for other in registry.members().others.without_all(lacking).iter() {
+    for other in others.without_all(lacking).iter() {
         for address in &registry.regions[&other].addresses {
             let greeting = hello::say(shared, &registry, other, address).await;
             if greeting.is_ok_and(|(_, greeting)| greeting.registry.phase == Phase::Online) {

@@ -2,7 +2,7 @@
 
 use super::directory::{each_slot, own_slots};
 use super::state::Peer;
-use super::{clock, compare};
+use super::{caches, clock, compare};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
@@ -152,7 +152,7 @@ pub(crate) fn more_numbers<E: Env>(shared: &Shared<E>) -> [(&'static str, i64); 
 }
 
 /// Fields behind [`Other::numbers`].
-pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'static str, i64); 4] {
+pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'static str, i64); 5] {
     let region = shared.regions.data.registry().and_then(|registry| registry.find(&other.name));
     let offset_ms = region.map_or(0, |region| clock::offset_ms(shared, region));
     [
@@ -160,6 +160,7 @@ pub(crate) fn more_numbers_of<E: Env>(shared: &Shared<E>, other: &Other) -> [(&'
         ("clock_offset_ms", offset_ms),
         ("slots_different", slots_different(shared, other) as i64),
         ("last_compared_ms", region.map_or(-1, |region| compare::last_compared_ms(shared, region))),
+        ("evicted_only_there", region.map_or(0, |region| caches::evicted_keys_of(shared, region))),
     ]
 }
 

@@ -17,8 +17,8 @@ pub(crate) struct Answer {
     pub silent: RegionSet,
     /// `None`: it is of an older release.
     pub cache: Option<Cache>,
-    /// It has evicted keys for itself alone.
-    pub lacks_keys: bool,
+    /// The keys that it has evicted for itself alone.
+    pub evicted_keys: i64,
 }
 
 /// See the module's head.
