@@ -37,6 +37,9 @@ pub(crate) struct Version {
     pub reviver: Option<Region>,
 }
 
+/// The turns of a whole value that was made anew after its key had expired. Removals and revivals never come near it.
+const AFTER_EXPIRY: u32 = 1 << 20;
+
 impl Version {
     pub fn written(stamp: Stamp) -> Version {
         Version { stamp, ..Version::default() }
@@ -45,6 +48,13 @@ impl Version {
     pub fn removed(self, cut: Stamp) -> Version {
         let stamp = if self.stamp == Stamp::default() { cut } else { self.stamp };
         Version { stamp, turns: self.turns | 1, reviver: None }
+    }
+    /// Of a value that lacks what has expired. A region that has prolonged the key still has that (R14).
+    pub fn written_after_expiry(stamp: Stamp) -> Version {
+        Version { turns: AFTER_EXPIRY, ..Version::written(stamp) }
+    }
+    pub fn is_after_expiry(self) -> bool {
+        self.turns == AFTER_EXPIRY
     }
     /// Right behind this removal (R14).
     pub fn revived(self, by: Region) -> Version {
@@ -185,10 +195,14 @@ impl Item {
     }
     /// Marks the state as a change of this region, so that it is sent again.
     pub fn repeat(&mut self, stamp: Stamp) {
+        (self.origin, self.edited) = (self.made_at(), Some(self.edited_at()));
+        self.note_change(stamp);
+    }
+    /// A change in this region that leaves the version, and so whether the item [`Item::has_run_out`].
+    fn note_change(&mut self, stamp: Stamp) {
         if self.has_run_out() && self.expired.is_some_and(|own| own.region() == stamp.region()) {
             self.expired = Some(stamp);
         }
-        (self.origin, self.edited) = (self.made_at(), Some(self.edited_at()));
         self.changes.set(stamp.region(), stamp);
     }
     /// Its last change by a command or by expiry.
@@ -238,7 +252,7 @@ impl Item {
         };
         totals.set(stamp.region(), total);
         self.edited = None;
-        self.changes.set(stamp.region(), stamp);
+        self.note_change(stamp);
     }
 
     /// Takes the version of another state with its value, if that is greater.

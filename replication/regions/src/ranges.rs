@@ -223,7 +223,8 @@ impl Write<'_> {
             return self.note_write(Address::item(key, kind, b""));
         }
         // A region that answers a recall would otherwise have no version for the string but a new one, which wins against later writes.
-        if whole.version.is_removed() && self.ledger.has_writers() {
+        // An expiry stays below the ranges, since a region that has prolonged the key refuses it.
+        if whole.version.is_removed() && !whole.is_removed_by_expiry() && self.ledger.has_writers() {
             self.note_write(Address::item(key, kind, b""));
         }
         let stamp = self.stamp();
@@ -301,7 +302,17 @@ impl Merge<'_> {
         if sum.is_none() || is_mixed {
             self.show_ranges(key, kind, &taken, is_replaced);
         }
-        // In both cases the region that notices writes what it shows.
+        // A pending writer's removal may be older than ranges that another region has forgotten.
+        let ledger = &*self.write.ledger;
+        let is_old_removal = |item: Cow<'_, Item>| {
+            let (time, progress) = (time_of(&item), &ledger.progress);
+            item.is_removed_by_command()
+                && item.is_written
+                && progress.has_pending_writer(time.region())
+                && time <= progress.positions().of(time.region())
+        };
+        let is_late = is_late || is_replaced && ledger.record(whole).is_some_and(is_old_removal);
+        // In these cases the region that notices writes what it shows.
         match self.write.values.kind(key) == Some(kind) {
             _ if !is_mixed && !is_late => {}
             true => self.write.note_write(whole),

@@ -331,6 +331,20 @@ impl Merge<'_> {
         is_same_time && self.expiry_ms.is_some_and(|at_ms| at_ms > now.0 + EARLY_MS)
     }
 
+    /// Whether another region has made an item anew because its key had expired there, while this region has prolonged the key (R14).
+    fn is_made_after_refused_expiry(&self, key: &[u8], kind: Kind, item: &Item) -> bool {
+        let Write { ledger, me, now, .. } = &self.write;
+        if let Kind::Collection(_) = kind {
+            let clear = ledger.record(Address::clear(key, kind));
+            return clear
+                .is_some_and(|clear| clear.is_removed_by_expiry() && self.has_prolonged(key, &clear));
+        }
+        let is_own = |expiry: &Item| expiry.is_written && expiry.version.stamp.region() == *me;
+        item.version.is_after_expiry()
+            && ledger.record(Address::expiry(key)).is_some_and(|expiry| is_own(&expiry))
+            && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
+    }
+
     /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).
     fn note_conflict(
         &mut self,
@@ -341,11 +355,15 @@ impl Merge<'_> {
     ) -> Option<Vec<u8>> {
         let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
         let lost = loser.version.stamp;
+        let (kept, dropped) = winner.value.as_ref().zip(loser.value.as_ref()).filter(|(a, b)| a != b)?;
         let is_unseen =
             lost > winner.changes.of(lost.region()).max(self.senders_cut).max(self.write.ledger.cut());
-        let (kept, other) =
-            winner.value.as_ref().zip(loser.value.as_ref()).filter(|(a, b)| is_unseen && a != b)?;
-        let union = self.write.values.union(kind, kept, other);
+        if !is_unseen {
+            let lacks_own =
+                other.version > own.version && self.is_made_after_refused_expiry(address.key, kind, other);
+            return lacks_own.then(|| self.write.values.union(kind, kept, dropped)).flatten();
+        }
+        let union = self.write.values.union(kind, kept, dropped);
         if union.is_none() {
             let (key, name) = (address.key.to_vec(), Some(address.name.to_vec()));
             self.received.conflicts.push(Conflict { key, name, winner: winner.version.stamp, loser: lost });

@@ -23,6 +23,9 @@ impl Item {
     pub(crate) fn is_removed_by_command(&self) -> bool {
         self.version.is_removed() && self.expired.is_none()
     }
+    pub(crate) fn is_removed_by_expiry(&self) -> bool {
+        self.version.is_removed() && self.expired.is_some_and(|time| time != RECALL)
+    }
 }
 
 impl Merge<'_> {

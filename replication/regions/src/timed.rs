@@ -53,9 +53,13 @@ impl Write<'_> {
     /// As [`Write::remove`], for an item whose own time has come.
     #[doc(hidden)]
     pub fn expire_item(&mut self, key: &[u8], kind: Kind, name: &[u8]) {
+        let (address, me, cut) = (Address::item(key, kind, name), self.me, self.ledger.cut());
+        let version = self.ledger.record(address).map(|item| item.version).unwrap_or_default();
         self.remove(key, kind, name);
-        let me = self.me;
-        self.ledger.change(Address::item(key, kind, name), |item| item.expired = item.changes.get(me));
+        // It stands right behind the write that has set the time, and not behind the increments since. So any later write wins.
+        self.ledger.change(address, |item| {
+            (item.version, item.expired) = (version.removed(cut), item.changes.get(me))
+        });
     }
 
     /// Gives an item that is there another time: HEXPIRE, HPERSIST. `value`: what it shows then. Increments stay on top of it.
@@ -84,7 +88,9 @@ impl Merge<'_> {
         }
         let version = retimed(winner.version.stamp, value_ms(loser.version));
         // The loser's value may be a sum of the same millisecond (R25).
-        let is_sum = version <= winner.version && loser.has_seen_more_than(winner);
+        let is_sum = version <= winner.version
+            && loser.has_seen_more_than(winner)
+            && !winner.has_seen_more_than(loser);
         let version =
             if is_sum { Version { reviver: Some(self.write.me), ..winner.version } } else { version };
         let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);

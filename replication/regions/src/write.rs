@@ -127,7 +127,12 @@ impl Write<'_> {
     /// The keyspace has a new value of an item.
     pub(crate) fn note_write(&mut self, address: Address<'_>) {
         let stamp = self.stamp();
-        self.ledger.change(address, |item| item.write(Version::written(stamp), None, stamp));
+        let is_whole = matches!(address.part, Part::Item(Kind::Whole(_)));
+        self.ledger.change(address, |item| {
+            let is_after_expiry = is_whole && (item.is_removed_by_expiry() || item.version.is_after_expiry());
+            let version = if is_after_expiry { Version::written_after_expiry } else { Version::written };
+            item.write(version(stamp), None, stamp);
+        });
     }
 
     fn note_expiry(&mut self, key: &[u8], at_ms: Option<i64>) {

@@ -1,12 +1,12 @@
 //! A few of Redis's commands, for a region and for a plain server.
 
-use super::maps::{Maps, number, numbered};
+use super::maps::{Maps, number, numbered, sketch, split_time, with_time};
 use super::world::START_MS;
 use crate::{Amount, Bits, Gap, Kind, Values};
 
 pub const STRING: Kind = Kind::Whole(0);
 const SET: Kind = Kind::Collection(1);
-const HASH: Kind = Kind::Collection(2);
+pub const HASH: Kind = Kind::Collection(2);
 const ZSET: Kind = Kind::Collection(3);
 pub const LIST: Kind = Kind::Collection(4);
 
@@ -19,6 +19,8 @@ pub enum Change {
     SetBits(Bits, Vec<u8>),
     Add(Kind, Vec<u8>, Amount),
     Remove(Kind, Vec<u8>),
+    /// A field with another expiry time.
+    Retime(Vec<u8>, Vec<u8>),
     /// An entry of a list, at this index. `usize::MAX`: at the front.
     Insert(usize, Vec<u8>),
     Delete,
@@ -52,6 +54,18 @@ pub fn changes(maps: &Maps, line: &str) -> Vec<(Vec<u8>, Change)> {
                 Bits::new(start..start + 1).unwrap(),
                 vec![if bit == "1" { 0xff } else { 0 }],
             )])
+        }
+        ["PFADD" | "BF.ADD", _, element] => {
+            let (kind, name) = if words[0] == "PFADD" { (STRING, &b""[..]) } else { (HASH, &b"bits"[..]) };
+            let old = own.and_then(|_| maps.get(key, name)).unwrap_or_default();
+            of_key(vec![Change::Put(kind, name.into(), sketch(&[&old, element.as_bytes()].concat()))])
+        }
+        ["HEXPIREAT" | "HPERSIST", _, field, ref time @ ..] => {
+            let at_ms = time.last().map(|at| START_MS + at.parse::<i64>().unwrap());
+            let old = own.filter(|own| *own == HASH).and_then(|_| maps.get(key, field.as_bytes()));
+            let new =
+                old.filter(|old| split_time(old).1 != at_ms).map(|old| with_time(split_time(&old).0, at_ms));
+            of_key(new.map(|new| Change::Retime(field.into(), new)).into_iter().collect())
         }
         ["DEL" | "EXPIREAT" | "PERSIST" | "RENAME", ..] if own.is_none() => vec![],
         ["DEL", _] => of_key(vec![Change::Delete]),
@@ -128,7 +142,7 @@ fn change_of_item(maps: &Maps, words: &[&str]) -> Option<Change> {
     let old = entry.and_then(|entry| entry.items.get(name));
     let does_something = match &change {
         Change::Put(kind, _, value) => *kind == HASH || old != Some(value),
-        Change::Add(..) => old.is_none_or(|old| number(old).is_some()),
+        Change::Add(..) => old.is_none_or(|old| number(split_time(old).0).is_some()),
         _ => old.is_some(),
     };
     (does_something && entry.is_none_or(|entry| entry.kind == *kind)).then_some(change)
@@ -157,6 +171,7 @@ pub fn run_plain(maps: &mut Maps, line: &str) {
                 maps.0.get_mut(&key).unwrap().items = numbered(values);
             }
             Change::Remove(_, name) => maps.remove(&key, &name),
+            Change::Retime(name, value) => maps.set(&key, HASH, &name, &value),
             Change::Delete => _ = maps.0.remove(&key),
             Change::Expiry(at_ms) => maps.set_expiry(&key, at_ms),
         }

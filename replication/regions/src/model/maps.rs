@@ -1,8 +1,9 @@
 //! A keyspace of plain maps.
 
 use super::commands::LIST;
+use super::world::START_MS;
 use crate::{Amount, Kind, Values};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
@@ -25,7 +26,7 @@ impl Maps {
                 _ => format!("{}={}", name.escape_ascii(), value.escape_ascii()),
             }
         });
-        let expiry = entry.expiry_ms.map(|at| format!("until {}", at - super::world::START_MS));
+        let expiry = entry.expiry_ms.map(|at| format!("until {}", at - START_MS));
         items.chain(expiry).collect::<Vec<_>>().join(" ")
     }
 
@@ -50,6 +51,23 @@ pub fn numbered(values: Vec<Vec<u8>>) -> BTreeMap<Vec<u8>, Vec<u8>> {
 
 pub fn number(text: &[u8]) -> Option<f64> {
     std::str::from_utf8(text).ok()?.parse().ok()
+}
+
+/// A field with an expiry time of its own is `value@time`.
+pub fn split_time(item: &[u8]) -> (&[u8], Option<i64>) {
+    match item.iter().position(|byte| *byte == b'@') {
+        Some(at) => (&item[..at], number(&item[at + 1..]).map(|time| START_MS + time as i64)),
+        None => (item, None),
+    }
+}
+
+pub fn with_time(value: &[u8], at_ms: Option<i64>) -> Vec<u8> {
+    [value, at_ms.map(|at| format!("@{}", at - START_MS)).unwrap_or_default().as_bytes()].concat()
+}
+
+/// What stands for a HyperLogLog, or the bits of a Bloom filter: `#` and its elements, which are letters.
+pub fn sketch(elements: &[u8]) -> Vec<u8> {
+    BTreeSet::from_iter(elements.iter().copied().chain([b'#'])).into_iter().collect()
 }
 
 impl Values for Maps {
@@ -84,8 +102,17 @@ impl Values for Maps {
         self.entry(key).expiry_ms = at_ms;
     }
     fn sum(&self, _kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
-        let written = written.unwrap_or(b"0");
-        number(written)
-            .map_or(written.into(), |base| (base + added.whole as f64 + added.float).to_string().into())
+        let (written, time) = split_time(written.unwrap_or(b"0"));
+        let sum = number(written).map(|base| (base + added.whole as f64 + added.float).to_string());
+        with_time(sum.as_ref().map_or(written, String::as_bytes), time)
+    }
+    fn time_of(&self, _kind: Kind, value: &[u8]) -> Option<i64> {
+        split_time(value).1
+    }
+    fn with_time_of(&self, _kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
+        with_time(split_time(value.unwrap_or(b"0")).0, split_time(timed).1)
+    }
+    fn union(&self, _kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
+        Some(sketch(&[later.strip_prefix(b"#")?, earlier.strip_prefix(b"#")?].concat()))
     }
 }

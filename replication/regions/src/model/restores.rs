@@ -6,6 +6,7 @@
 
 use super::histories::{History, RANGES, seeds};
 use super::resyncs::{Commands, Resyncs};
+use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
 use crate::{Batch, RegionSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -357,12 +358,37 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_strings_with_ranges() {
-    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611]) {
+    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489]) {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         let mut story = Story::new(seed, faults, None);
         story.history.commands = [RANGES, more[seed as usize % more.len()]].concat();
+        story.run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_on_what_is_changed_while_it_expires() {
+    let rows: [&[&str]; 4] = [
+        &[
+            "HSET K M U",
+            "HINCRBY K M N",
+            "HINCRBY K M N",
+            "HEXPIREAT K M T",
+            "HEXPIREAT K M T",
+            "HPERSIST K M",
+            "HDEL K M",
+        ],
+        &["PFADD K M", "PFADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
+        &["BF.ADD K M", "BF.ADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
+        &["SETRANGE K I U", "SETBIT K 14 1", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "SET K U"],
+    ];
+    for seed in seeds(3000) {
+        let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
+        let mut story = Story::new(seed, faults, None);
+        story.history.commands = rows[seed as usize % rows.len()].to_vec();
         story.run();
     }
 }
@@ -573,4 +599,28 @@ fn a_restored_region_answers_a_recall_of_all_other_regions_with_the_last_copy() 
     world.recall_all(2);
     world.restore(0, &file);
     assert_eq!(text_after_recalls(world), "a");
+}
+
+#[test]
+fn what_a_restored_region_adds_to_something_that_has_expired_by_its_old_time_is_merged() {
+    for (first, later, line, expected) in [
+        ("HSET k f 100; HEXPIREAT k f 50", "HPERSIST k f; HINCRBY k f 20", "HINCRBY k f 3", "f=123"),
+        ("SET k 100; EXPIREAT k 50", "PERSIST k; INCRBY k 20", "INCRBY k 3", "123"),
+        ("SET k ab; EXPIREAT k 50", "PERSIST k; SETRANGE k 2 c", "SETRANGE k 0 X", "Xbc"),
+        ("PFADD k a; EXPIREAT k 50", "PERSIST k; PFADD k b", "PFADD k c", "#abc"),
+        ("BF.ADD k a; EXPIREAT k 50", "PERSIST k; BF.ADD k b", "BF.ADD k c", "bits=#abc"),
+    ] {
+        let mut world = World::new(2);
+        world.use_writers(1);
+        run_lines(&mut world, 1, first);
+        world.settle(true);
+        let file = world.site(0).primary.clone();
+        run_lines(&mut world, 1, later);
+        world.settle(true);
+        world.now_ms += 100;
+        world.restore(0, &file);
+        world.run(0, line);
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), expected, "{line}");
+    }
 }

@@ -41,6 +41,23 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("INCRBY k 4; EXPIREAT k 50", "PERSIST k", "WAIT", "4"),
     ("INCRBY k 4; EXPIREAT k 50", "PERSIST k", "WAIT; INCRBY k 1", "5"),
     ("HSET k f 1; HINCRBY k g 2; EXPIREAT k 50", "PERSIST k", "WAIT", "f=1 g=2"),
+    ("SET k ab; EXPIREAT k 50", "PERSIST k", "WAIT; SETRANGE k 1 X", "aX"),
+    ("SET k abc; EXPIREAT k 50", "PERSIST k; SETRANGE k 0 P", "WAIT; SETRANGE k 1 X", "PXc"),
+    ("PFADD k a; EXPIREAT k 50", "PERSIST k", "WAIT; PFADD k b; PFADD k c", "#abc"),
+    ("PFADD k a; EXPIREAT k 50", "SET other b", "WAIT; PFADD k b", "#b"),
+    ("PFADD k a; EXPIREAT k 5000", "PERSIST k", "DEL k; PFADD k b", "#b"),
+    ("BF.ADD k a; EXPIREAT k 50", "PERSIST k", "WAIT; BF.ADD k b; BF.ADD k c", "bits=#abc"),
+    ("BF.ADD k a; EXPIREAT k 50", "SET other b", "WAIT; BF.ADD k b", "bits=#b"),
+    ("HSET k f 100; HEXPIREAT k f 50", "HSET k f 500", "HINCRBY k f 3; WAIT", "f=500"),
+    ("HSET k f 100; HEXPIREAT k f 50", "HPERSIST k f", "HINCRBY k f 3; WAIT", "f=100"),
+    ("HSET k f 100; HEXPIREAT k f 50", "HPERSIST k f", "WAIT; HINCRBY k f 3", "f=103"),
+    (
+        "HSET k f 100; HEXPIREAT k f 50",
+        "HINCRBY k f 20; HEXPIREAT k f 5000",
+        "HINCRBY k f 3; WAIT",
+        "f=120@5000",
+    ),
+    ("HSET k f 100; HEXPIREAT k f 50", "HINCRBY k f 3; WAIT", "SET other b", "-"),
     ("HSET k f 1; EXPIREAT k 50", "SET other b", "WAIT; HSET k g 2", "g=2"),
     ("HSET k f 1; EXPIREAT k 5000", "DEL k", "HSET k g 2", "g=2 until 5000"),
     ("SADD k a; EXPIREAT k 5000", "SADD k b", "SREM k a", "b until 5000"),
@@ -73,7 +90,7 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("RPUSH k a", "RPUSH k b", "DEL k", "b"),
 ];
 
-fn run_all(world: &mut World, at: u8, lines: &str) {
+pub fn run_lines(world: &mut World, at: u8, lines: &str) {
     for line in lines.split("; ").filter(|line| !line.is_empty()) {
         world.now_ms += if line == "WAIT" { 100 } else { 1 };
         if line == "WAIT" { world.expire(at) } else { world.run(at, line) }
@@ -81,16 +98,20 @@ fn run_all(world: &mut World, at: u8, lines: &str) {
 }
 
 #[test]
-fn every_row_holds_in_both_orders_with_and_without_records() {
+fn every_row_holds_in_both_orders_with_and_without_records_and_writers() {
     for (before, first, second, expected) in ROWS {
-        for (one, other, forgets) in [(0, 1, false), (0, 1, true), (1, 0, false), (1, 0, true)] {
+        for variant in 0..8 {
+            let (one, other, forgets) = (variant & 1, !variant & 1, variant & 2 != 0);
             let mut world = World::new(3);
-            run_all(&mut world, 2, before);
+            if variant & 4 != 0 {
+                world.use_writers(1);
+            }
+            run_lines(&mut world, 2, before);
             world.settle(forgets);
-            run_all(&mut world, one, first);
-            run_all(&mut world, other, second);
+            run_lines(&mut world, one, first);
+            run_lines(&mut world, other, second);
             world.settle(true);
-            let row = format!("{before} | {first} in {one} | {second} in {other}, forgets: {forgets}");
+            let row = format!("{before} | {first} in {one} | {second} in {other}, variant {variant}");
             assert_eq!(world.agreed().text("k"), *expected, "{row}");
         }
     }
@@ -113,13 +134,13 @@ fn a_field_that_a_removal_has_not_seen_keeps_its_record_as_long_as_the_removal()
     let mut world = World::new(2);
     world.run(0, "HSET k old 1");
     world.settle(true);
-    run_all(&mut world, 0, "DEL k");
-    run_all(&mut world, 1, "HSET k f 10");
+    run_lines(&mut world, 0, "DEL k");
+    run_lines(&mut world, 1, "HSET k f 10");
     world.flow(1, 0, RegionSet::default());
-    run_all(&mut world, 1, "SET other 1");
+    run_lines(&mut world, 1, "SET other 1");
     world.flow(0, 1, RegionSet::default());
     world.forget(1, usize::MAX);
-    run_all(&mut world, 1, "HINCRBY k f 1");
+    run_lines(&mut world, 1, "HINCRBY k f 1");
     world.settle(true);
     assert_eq!(world.agreed().text("k"), "f=11");
 }
@@ -129,7 +150,7 @@ fn what_a_region_has_pushed_in_a_row_stays_in_a_row() {
     for (push, expected) in [("RPUSH", "a b c x y z"), ("LPUSH", "z y x c b a")] {
         let mut world = World::new(2);
         for (at, value) in [(0, "a"), (1, "x"), (0, "b"), (1, "y"), (0, "c"), (1, "z")] {
-            run_all(&mut world, at, &format!("{push} k {value}"));
+            run_lines(&mut world, at, &format!("{push} k {value}"));
         }
         world.settle(true);
         assert_eq!(world.agreed().text("k"), expected);
@@ -247,11 +268,11 @@ fn flow_all(world: &mut World, links: &[(u8, u8)]) {
 #[test]
 fn a_prolonged_key_lives_although_the_region_where_it_expires_still_remembers_an_earlier_del() {
     let mut world = World::new(2);
-    run_all(&mut world, 0, "SADD k old; DEL k; SADD k m; EXPIREAT k 50");
+    run_lines(&mut world, 0, "SADD k old; DEL k; SADD k m; EXPIREAT k 50");
     flow_all(&mut world, &[(0, 1), (1, 0)]);
     world.forget(0, usize::MAX);
-    run_all(&mut world, 0, "PERSIST k");
-    run_all(&mut world, 1, "WAIT");
+    run_lines(&mut world, 0, "PERSIST k");
+    run_lines(&mut world, 1, "WAIT");
     world.settle(true);
     assert_eq!(world.agreed().text("k"), "m");
 }
@@ -264,11 +285,11 @@ fn a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_
         ("INCRBY k 5", "INCRBY k 1", "1"),
     ] {
         let mut world = World::new(3);
-        run_all(&mut world, 1, &format!("{old}; EXPIREAT k 50"));
+        run_lines(&mut world, 1, &format!("{old}; EXPIREAT k 50"));
         world.settle(false);
-        run_all(&mut world, 1, "WAIT");
+        run_lines(&mut world, 1, "WAIT");
         (0..3).for_each(|at| world.expire(at));
-        run_all(&mut world, 1, new);
+        run_lines(&mut world, 1, new);
         // Region 2 has removed the old item itself, so it sends its record, with the new value in it.
         flow_all(&mut world, &[(1, 2), (2, 0)]);
         world.expire(0);
@@ -280,13 +301,13 @@ fn a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_
 #[test]
 fn a_restored_region_does_not_count_its_lost_increment_again_when_another_sends_it_back() {
     let mut world = World::new(3);
-    run_all(&mut world, 0, "INCRBY k 1");
+    run_lines(&mut world, 0, "INCRBY k 1");
     world.settle(true);
     let file = world.sites[&0].primary.clone();
-    run_all(&mut world, 0, "INCRBY k 10");
+    run_lines(&mut world, 0, "INCRBY k 10");
     // Region 2 sends nothing, so the report of region 1 does not show the loss. Only its record does.
     flow_all(&mut world, &[(0, 1)]);
-    run_all(&mut world, 1, "INCRBY k 100");
+    run_lines(&mut world, 1, "INCRBY k 100");
     world.restore(0, &file);
     world.has_loss = true;
     flow_all(&mut world, &[(1, 0)]);
@@ -298,11 +319,11 @@ fn a_restored_region_does_not_count_its_lost_increment_again_when_another_sends_
 #[test]
 fn regions_agree_on_a_del_of_which_a_lost_region_has_sent_only_the_start() {
     let mut world = World::new(3);
-    run_all(&mut world, 2, "SADD k a; SADD k b; EXPIREAT k 5000");
+    run_lines(&mut world, 2, "SADD k a; SADD k b; EXPIREAT k 5000");
     flow_all(&mut world, &[(2, 0), (2, 1), (0, 1), (1, 0), (0, 2), (1, 2), (2, 0), (2, 1), (0, 1), (1, 0)]);
     world.forget(1, usize::MAX);
     assert!(world.sites[&1].primary.slot.ledger.is_empty());
-    run_all(&mut world, 2, "DEL k");
+    run_lines(&mut world, 2, "DEL k");
     world.send(2, 1, RegionSet::default(), 1);
     world.deliver(2, 1, false);
     assert_eq!(world.sites[&1].primary.maps.text("k"), "-");
@@ -317,14 +338,14 @@ fn regions_agree_on_a_del_of_which_a_lost_region_has_sent_only_the_start() {
 #[test]
 fn a_del_that_is_passed_on_for_a_lost_region_spares_what_that_region_had_not_seen() {
     let mut world = World::new(3);
-    run_all(&mut world, 2, "SADD k old");
+    run_lines(&mut world, 2, "SADD k old");
     world.settle(true);
-    run_all(&mut world, 0, "SADD k unseen");
+    run_lines(&mut world, 0, "SADD k unseen");
     flow_all(&mut world, &[(0, 1)]);
-    run_all(&mut world, 1, "SET other a");
-    run_all(&mut world, 2, "SET other b");
+    run_lines(&mut world, 1, "SET other a");
+    run_lines(&mut world, 2, "SET other b");
     flow_all(&mut world, &[(2, 0), (2, 1), (1, 0)]);
-    run_all(&mut world, 2, "DEL k");
+    run_lines(&mut world, 2, "DEL k");
     flow_all(&mut world, &[(2, 1)]);
     world.lose(2);
     world.give_up(0, 2);
@@ -338,7 +359,7 @@ fn a_del_that_is_passed_on_for_a_lost_region_spares_what_that_region_had_not_see
 fn a_key_outlives_its_expiry_in_a_region_whose_clock_is_far_ahead() {
     for (lines, forgets) in [("SET k v", true), ("SET k v", false), ("SADD k v", true), ("SADD k v", false)] {
         let mut world = World::new(2);
-        run_all(&mut world, 0, &format!("{lines}; EXPIREAT k 20000"));
+        run_lines(&mut world, 0, &format!("{lines}; EXPIREAT k 20000"));
         world.settle(forgets);
         world.site(1).skew_ms = 30_000;
         world.expire(1);
@@ -357,11 +378,11 @@ fn the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it() {
         ("ZINCRBY k 4 m", "DEL k", "-"),
     ] {
         let mut world = World::new(2);
-        run_all(&mut world, 1, before);
+        run_lines(&mut world, 1, before);
         world.settle(false);
         world.forget(0, usize::MAX);
         assert!(world.sites[&0].primary.slot.ledger.has_settled_counters());
-        run_all(&mut world, 1, line);
+        run_lines(&mut world, 1, line);
         world.now_ms += 100;
         world.write_sums(0, usize::MAX);
         world.settle(true);
@@ -398,13 +419,13 @@ fn an_evicted_key_comes_back_whole_when_it_changes_and_goes_everywhere_when_it_i
         ("RPUSH k a", "", "SET k v", "v"),
     ] {
         let mut world = World::new(3);
-        run_all(&mut world, 0, before);
+        run_lines(&mut world, 0, before);
         world.settle(true);
         world.evict(1, "k");
         world.settle(true);
         assert_eq!([0, 1].map(|at| world.sites[&at].primary.maps.text("k") == "-"), [false, true]);
-        run_all(&mut world, 0, there);
-        run_all(&mut world, 1, here);
+        run_lines(&mut world, 0, there);
+        run_lines(&mut world, 1, here);
         world.settle(true);
         assert_eq!(world.agreed().text("k"), expected, "{before} | {there} | {here}");
     }
@@ -414,10 +435,10 @@ fn an_evicted_key_comes_back_whole_when_it_changes_and_goes_everywhere_when_it_i
 fn an_evicted_string_has_the_ranges_and_the_expiry_time_of_others_when_it_is_recalled() {
     for forgets in [false, true] {
         let mut world = World::new(3);
-        run_all(&mut world, 0, "SET k abc PXAT 9000");
+        run_lines(&mut world, 0, "SET k abc PXAT 9000");
         world.settle(true);
         world.evict(1, "k");
-        run_all(&mut world, 0, "SETRANGE k 1 X; EXPIREAT k 5000");
+        run_lines(&mut world, 0, "SETRANGE k 1 X; EXPIREAT k 5000");
         world.settle(forgets);
         assert_eq!(world.sites[&1].primary.maps.text("k"), "-");
         world.recall_all(1);
@@ -429,10 +450,10 @@ fn an_evicted_string_has_the_ranges_and_the_expiry_time_of_others_when_it_is_rec
 #[test]
 fn a_recall_keeps_a_string_that_ranges_have_made_anew() {
     let mut world = World::new(2);
-    run_all(&mut world, 0, "SET k abc");
+    run_lines(&mut world, 0, "SET k abc");
     world.settle(true);
     world.evict(1, "k");
-    run_all(&mut world, 0, "SET k def; DEL k; SETRANGE k 0 X");
+    run_lines(&mut world, 0, "SET k def; DEL k; SETRANGE k 0 X");
     world.now_ms += 10;
     world.recall_all(1);
     world.settle(true);
@@ -454,11 +475,11 @@ fn what_a_region_that_has_lapsed_has_done_alone_is_kept() {
         ("RPUSH k a; EXPIREAT k 50", "RPUSH k b; EXPIREAT k 5000", "a b until 5000"),
     ] {
         let mut world = World::new(2);
-        run_all(&mut world, 0, before);
+        run_lines(&mut world, 0, before);
         world.settle(true);
         world.cut(RegionSet::default().with(region(1)));
-        run_all(&mut world, 1, there);
-        run_all(&mut world, 0, "WAIT; SET other 1");
+        run_lines(&mut world, 1, there);
+        run_lines(&mut world, 0, "WAIT; SET other 1");
         world.lapse(0, true);
         world.settle(true);
         world.cut(RegionSet::default());
@@ -471,7 +492,7 @@ fn what_a_region_that_has_lapsed_has_done_alone_is_kept() {
 fn a_missing_first_part_is_noticed_after_as_many_parts_have_come_before() {
     let mut world = World::new(2);
     for (lines, is_dropped) in [("SET a 1; SET b 1", false), ("SET c 1; SET d 1", true)] {
-        run_all(&mut world, 0, lines);
+        run_lines(&mut world, 0, lines);
         while world.send(0, 1, RegionSet::default(), 1) {}
         if is_dropped {
             world.drop_batch(0, 1);
@@ -490,11 +511,32 @@ fn a_key_that_is_prolonged_elsewhere_comes_back_without_what_was_removed_from_it
         ("RPUSH k a; RPUSH k b", "LPOP k", "b"),
     ] {
         let mut world = World::new(2);
-        run_all(&mut world, 0, &format!("{before}; EXPIREAT k 50"));
+        run_lines(&mut world, 0, &format!("{before}; EXPIREAT k 50"));
         world.settle(true);
-        run_all(&mut world, 0, "PERSIST k");
-        run_all(&mut world, 1, &format!("{removal}; WAIT; SET other 1"));
+        run_lines(&mut world, 0, "PERSIST k");
+        run_lines(&mut world, 1, &format!("{removal}; WAIT; SET other 1"));
         world.settle(true);
         assert_eq!(world.agreed().text("k"), expected, "{removal}");
+    }
+}
+
+#[test]
+fn a_field_that_is_prolonged_keeps_its_increments_although_it_has_expired_elsewhere() {
+    for variant in 0..8 {
+        let (one, other) = (variant & 1, !variant & 1);
+        let mut world = World::new(2);
+        world.use_writers(1);
+        run_lines(&mut world, one, "HSET k f 100; HEXPIREAT k f 50");
+        world.settle(variant & 2 != 0);
+        run_lines(&mut world, other, "HINCRBY k f 3");
+        run_lines(&mut world, one, "HINCRBY k f 20; HEXPIREAT k f 5000");
+        run_lines(&mut world, other, "WAIT");
+        if variant & 4 != 0 {
+            // The batches cross.
+            world.send(one, other, RegionSet::default(), usize::MAX);
+            world.send(other, one, RegionSet::default(), usize::MAX);
+        }
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), "f=120@5000", "variant {variant}");
     }
 }

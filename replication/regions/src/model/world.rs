@@ -1,7 +1,7 @@
 //! One slot in several regions, each with a second copy, and the links between them.
 
-use super::commands::{Change, LIST, STRING, changes, gap};
-use super::maps::Maps;
+use super::commands::{Change, HASH, LIST, STRING, changes, gap};
+use super::maps::{Maps, split_time};
 use super::resyncs::{Commands, Resyncs};
 use crate::{
     Batch, Cursor, Kind, LastSet, Members, Positions, Refusal, Region, RegionSet, SlotLedger, Stamp, Tenure,
@@ -166,6 +166,7 @@ impl World {
                 Change::SetBits(bits, bytes) => write.set_bits(&key, STRING, bits, &bytes),
                 Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
                 Change::Remove(kind, name) => write.remove(&key, kind, &name),
+                Change::Retime(name, value) => write.retime(&key, HASH, &name, &value),
                 Change::Insert(index, value) => _ = write.insert(&key, LIST, gap(&places, index), &value),
                 Change::Delete => write.delete(&key),
                 Change::Expiry(at_ms) => write.set_expiry(&key, at_ms),
@@ -177,8 +178,16 @@ impl World {
         let now = self.now(at);
         let Copy { slot: SlotLedger { ledger, .. }, maps, .. } = &mut self.site(at).primary;
         let due = maps.0.iter().filter(|(_, entry)| entry.expiry_ms.is_some_and(|at| at <= now.0));
-        let due: Vec<Vec<u8>> = due.map(|(key, _)| key.clone()).collect();
+        let mut due: Vec<Vec<u8>> = due.map(|(key, _)| key.clone()).collect();
         due.iter().for_each(|key| ledger.write(maps, region(at), now).expire(key));
+        for (key, entry) in maps.0.clone().into_iter().filter(|(_, entry)| entry.kind == HASH) {
+            for (name, value) in entry.items {
+                if split_time(&value).1.is_some_and(|at| at <= now.0) {
+                    ledger.write(maps, region(at), now).expire_item(&key, HASH, &name);
+                    due.push(key.clone());
+                }
+            }
+        }
         if !due.is_empty() {
             self.site(at).last_set.clear();
         }

@@ -334,6 +334,28 @@ fn a_small_change_of_a_large_value_sends_little() {
 }
 
 #[test]
+fn a_sketch_or_bitmap_that_was_prolonged_keeps_its_content_although_it_was_made_anew_where_it_has_expired() {
+    for (first, line, question, expected) in [
+        ("PFADD k a b", "PFADD k c", "PFCOUNT k", ":3\r\n"),
+        ("BF.MADD k a b", "BF.ADD k c", "BF.MEXISTS k a b c", "*3\r\n:1\r\n:1\r\n:1\r\n"),
+        ("SETBIT k 100 1", "SETBIT k 1 1", "BITCOUNT k", ":2\r\n"),
+    ] {
+        for (from, to) in [(0, 1), (1, 0)] {
+            let mut world = World::new(2);
+            world.run(0, first);
+            world.run(0, "PEXPIRE k 50");
+            world.settle("before");
+            world.run(0, "PERSIST k");
+            world.wait(100);
+            world.run(1, line);
+            world.flow(from, to);
+            world.settle("after");
+            assert_eq!(world.run(0, question), expected, "{line}, and region {from} sends first");
+        }
+    }
+}
+
+#[test]
 fn a_counter_in_a_field_that_was_prolonged_keeps_its_value_whichever_region_sends_first() {
     for (first, second) in [(0, 1), (1, 0)] {
         let mut world = World::new(2);
