@@ -701,7 +701,7 @@ pub(crate) fn run_one(
     let dirty = keys.effects.dirty;
     if keys.may_lack_keys()
         && spec.is_write()
-        && let Some(absence) = keys.recall_for(spec, args)
+        && let Some(absence) = keys.recall_for(spec, args, matches!(waiting, Waiting::InScript))
     {
         return refuse_absent(spec, absence, keys, waiting, out);
     }

@@ -76,8 +76,10 @@ impl Keys<'_> {
     /// Recalls the evicted keys that a command or script needs in order to write. Their slots are locked. `None`: it can run.
     #[cold]
     #[inline(never)]
-    pub(crate) fn recall_for(&mut self, spec: &Spec, args: Args) -> Option<Absence> {
-        let keys = keys_of_write(spec, args).filter(|(_, is_replaced)| !is_replaced);
+    pub(crate) fn recall_for(&mut self, spec: &Spec, args: Args, is_in_script: bool) -> Option<Absence> {
+        // A script may have computed the new value from an undeclared key that it has read as missing.
+        let may_depend = is_in_script && !matches!(&*spec.full_name, "del" | "unlink");
+        let keys = keys_of_write(spec, args).filter(|(_, is_replaced)| !is_replaced || may_depend);
         keys.filter_map(|(key, _)| self.recall(key)).max()
     }
 

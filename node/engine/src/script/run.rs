@@ -336,7 +336,7 @@ pub(crate) fn execute(
     }
     if keys.may_lack_keys()
         && may_write
-        && let Some(absence) = keys.recall_for(spec, args)
+        && let Some(absence) = keys.recall_for(spec, args, false)
     {
         execute::conclude(context, session, &mut keys, &slots);
         return absence.wait_or_refuse();
