@@ -58,11 +58,10 @@ impl Hold {
         // Before the losses: a link notices them before it counts as told.
         let silent = older::mend::untold(shared, registry);
         let answering = registry.members().others.without_all(registry.paused).without_all(silent);
-        let has_failed = |region| shared.regions.with_peer(region, |peer| !peer.error.is_empty());
         let is_awaited = |region: &Region| !regions.awaiting_resync(*region, &own).is_empty();
         let awaited: RegionSet = answering.iter().filter(is_awaited).collect();
-        let has_all =
-            silent.iter().all(has_failed) && awaited.is_empty() && clock::is_chosen_with(shared, answering);
+        // A region that refuses connections may be restarting too.
+        let has_all = silent.is_empty() && awaited.is_empty() && clock::is_chosen_with(shared, answering);
         if !self.has_timed_out(shared) && !has_all || !regions.losses.at(Stage::Noticed).is_empty() {
             return false;
         }
