@@ -91,6 +91,7 @@ fn regions_with_two_pasts_keep_both_until_one_yields() {
     assert!(link(&eu, "us", "last_error").contains("region yield us"));
     assert_eq!([&eu, &us].map(|server| server.run("MGET {k}first {k}second")), ["1 (nil)", "(nil) 1"]);
     assert!(tool_fails(&eu, &["check", "--repair", "eu"]).contains("Not repaired: a link is not online"));
+    assert!(tool_fails(&us, &["check"]).contains("A link is stopped"));
     assert!(tool_fails(&eu, &["leave"]).contains("region yield us"));
     write(&eu, &["SET other 1", "SET {k}since 1"]);
     eventually("other slots go on", || us.run("GET other") == "1");

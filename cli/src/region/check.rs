@@ -45,6 +45,8 @@ struct Region {
     primaries: Primaries,
     /// All its links were online when the check began.
     is_linked: bool,
+    /// Why one of them was stopped.
+    stop: Option<String>,
 }
 
 struct Check<'a> {
@@ -121,7 +123,9 @@ impl Check<'_> {
             }
             Ok((status, primaries)) => {
                 let is_linked = status.links.iter().all(|link| link.state == "online");
-                self.regions.push(Region { name: name.into(), primaries, is_linked });
+                let stop =
+                    status.links.into_iter().find(|link| link.state == "stopped").map(|link| link.last_error);
+                self.regions.push(Region { name: name.into(), primaries, is_linked, stop });
             }
         }
     }
@@ -254,11 +258,14 @@ impl Check<'_> {
         if self.chosen.is_some() {
             left_out.insert_str(0, &format!("Repaired: {repaired}. "));
         }
-        if different > repaired || different >= limit || given_up > 0 {
-            let text = format!(
+        // What is left out behind such a link never arrives by itself.
+        let stop = self.regions.iter().find_map(|region| region.stop.as_ref());
+        if different > repaired || different >= limit || given_up > 0 || stop.is_some() {
+            let mut text = format!(
                 "Keys that differ: {}. Regions not compared in full: {given_up}. {left_out}",
                 different - repaired
             );
+            text.extend(stop.map(|why| format!(". A link is stopped: {why}")));
             return Err(AdminError::Refused(text));
         }
         out.done(match names[..] {
