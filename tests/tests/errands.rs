@@ -248,7 +248,15 @@ fn a_client_is_told_that_its_shutdown_would_save_half_of_a_script() {
     let mut client = server.client();
     client.send(&["EVAL", WRITES_FOREVER, "1", "held"]).unwrap();
     let mut other = server.client();
-    wait_for("a script that runs", || text(&other.call("SCRIPT KILL")).contains("UNKILLABLE").then_some(()));
+    wait_for("a script that has written", || {
+        let reply = other.call("SCRIPT KILL");
+        if !reply.is_error() {
+            // It was killed before its write.
+            assert!(client.receive().unwrap().is_error());
+            client.send(&["EVAL", WRITES_FOREVER, "1", "held"]).unwrap();
+        }
+        text(&reply).contains("UNKILLABLE").then_some(())
+    });
     let reply = text(&other.call("SHUTDOWN"));
     assert!(reply.contains("BUSY Redis is busy running a script."), "{reply}");
     assert_eq!(other.text("PING"), "PONG");

@@ -116,7 +116,8 @@ fn a_router_that_stands_still_holds_a_slot_for_a_short_time() {
 
 #[test]
 fn rename_takes_a_key_to_another_shard() {
-    let routers = Routers::start();
+    // On a busy machine the large value takes a node's only worker for more than a second.
+    let routers = Routers::of(Cluster::new().shards(3).args(&["--cluster-node-timeout", "60000"]));
     let mut client = routers.client(1);
     assert_error(&client.call("RENAME a b"), "no such key");
     ["HSET a field 1", "PEXPIREAT a 99999999999999", "SET b old"].iter().for_each(|line| _ = client.ok(line));
