@@ -292,8 +292,11 @@ impl Merge<'_> {
         let is_sent = removal.expired == Some(RECALL) && own.is_removed_by_command() && !own.is_written;
         // A string that is made of ranges alone has no write to go back to (R22).
         let is_patched = own.version.is_removed() && own.is_written;
-        let hides_ranges =
-            is_patched && removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own);
+        let hides_ranges = is_patched
+            && match removal.is_removed_by_expiry() {
+                true => time_of(removal) > time_of(own) && self.write.ledger.hides_ranges(key, kind, removal),
+                false => removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own),
+            };
         if own.is_live() && (removal.version > own.version || hides_ranges) && !is_sent && is_refused(own) {
             let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
             let version =

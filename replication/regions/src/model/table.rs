@@ -43,6 +43,8 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("HSET k f 1; HINCRBY k g 2; EXPIREAT k 50", "PERSIST k", "WAIT", "f=1 g=2"),
     ("SET k ab; EXPIREAT k 50", "PERSIST k", "WAIT; SETRANGE k 1 X", "aX"),
     ("SET k abc; EXPIREAT k 50", "PERSIST k; SETRANGE k 0 P", "WAIT; SETRANGE k 1 X", "PXc"),
+    ("SET k ab; EXPIREAT k 50", "WAIT; SETRANGE k 1 X", "WAIT", "\\x00X"),
+    ("SET k ab; EXPIREAT k 50", "WAIT; SETRANGE k 1 X; SETRANGE k 0 Y", "WAIT", "YX"),
     ("PFADD k a; EXPIREAT k 50", "PERSIST k", "WAIT; PFADD k b; PFADD k c", "#abc"),
     ("PFADD k a; EXPIREAT k 50", "SET other b", "WAIT; PFADD k b", "#b"),
     ("PFADD k a; EXPIREAT k 5000", "PERSIST k", "DEL k; PFADD k b", "#b"),
