@@ -120,8 +120,8 @@ fn check_whole<E: Env>(shared: &Shared<E>, slot: Slot) -> Result<(), Error> {
     let is_own = is_serving(shared) && own_slots(shared).iter().any(|range| range.contains(slot));
     let exchanges = regions.registry().is_some_and(|registry| registry.exchanges());
     let may_lack_keys =
-        regions.is_unfilled(slot) || regions.losses.stage(slot).is_some() || regions.is_pending(slot);
-    if !is_own || !exchanges || may_lack_keys {
+        || regions.is_unfilled(slot) || regions.losses.stage(slot).is_some() || regions.is_pending(slot);
+    if !is_own || !exchanges || may_lack_keys() {
         return Err(NOT_WHOLE);
     }
     Ok(())

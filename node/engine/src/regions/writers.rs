@@ -151,9 +151,9 @@ impl Regions {
         awaiting
     }
 
-    /// Whether the slot's writer waits for a resync from some region.
+    /// For the slot's primary: whether its writer waits for a resync from some region. After a start it begins that writer.
     pub fn is_pending(&self, slot: Slot) -> bool {
-        self.cell(slot).ledger.as_ref().is_some_and(|own| own.ledger.is_pending())
+        self.cell_to_use(slot).ledger.as_ref().is_some_and(|own| own.ledger.is_pending())
     }
 
     /// Whether some of these slots have lost data, and others still wait for the region that has brought it back.
