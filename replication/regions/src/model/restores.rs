@@ -352,6 +352,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
         history.small = if seed % 4 == 0 { vec![1] } else { Vec::new() };
         history.run();
         assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
+        assert_eq!(history.world.resyncs().full, 0);
     }
 }
 
