@@ -32,7 +32,7 @@ pub(crate) enum Note {
     Written(Range<usize>),
     /// The item was removed, and its key stays.
     Gone(Range<usize>),
-    /// Follows its [`Note::Written`]: it was removed since its own time had come.
+    /// Precedes its [`Note::Written`]: it was removed since its own time had come.
     RunOut(Range<usize>),
     /// The item was written or removed, unless it still has this value.
     Had(Range<usize>, Option<Vec<u8>>),

@@ -64,11 +64,11 @@ impl Keys<'_> {
 
     /// The time of these items has come, and they are removed.
     pub(crate) fn note_run_out(&mut self, key: &[u8], names: &[Vec<u8>]) {
-        self.note_written(key, names);
         for name in names.iter().take_while(|_| self.regions.is_some()) {
             let name = self.effects.notes.keep(name);
             self.effects.notes.add(key, Note::RunOut(name));
         }
+        self.note_written(key, names);
     }
 
     /// These items may be about to change. Those that keep their value are not written.

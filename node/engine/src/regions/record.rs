@@ -369,6 +369,8 @@ impl<'a> Recorder<'a> {
         after: Option<Entry<'_>>,
     ) {
         let (key, mut gone, mut run_out) = (self.key, BTreeSet::new(), BTreeSet::new());
+        // Those that have run out, and that the command has made anew.
+        let mut made_anew = BTreeSet::new();
         for noted in notes {
             if let Note::RunOut(name) = &noted.note {
                 run_out.insert(&bytes[name.clone()]);
@@ -398,6 +400,10 @@ impl<'a> Recorder<'a> {
             if let Note::Hidden(_, value) = &noted.note {
                 self.extras.hidden.set(key, &bytes[name.clone()], value.as_deref());
             }
+            if matches!(noted.note, Note::Adds(_, None)) && made_anew.remove(&bytes[name.clone()]) {
+                // The increment stands on the expiry, and so adds to the item of a region that has prolonged it.
+                self.write().expire_item(key, kind, &bytes[name.clone()]);
+            }
             let item = Item { key, name: &bytes[name.clone()], extras: self.extras };
             let (name, rule) =
                 (&bytes[name.clone()], after.map(|entry| (rule_of(entry.kind()), entry.value())));
@@ -423,9 +429,13 @@ impl<'a> Recorder<'a> {
                 _ => rule.is_some_and(|(rule, value)| rule.has(value, &item)),
             };
             match is_there {
+                true if run_out.contains(name) => _ = made_anew.insert(name),
                 true => self.write().put(key, kind, name, b""),
                 false => _ = gone.insert(name),
             }
+        }
+        for name in made_anew {
+            self.write().put(key, kind, name, b"");
         }
         for (number, name) in gone.iter().enumerate() {
             self.shadow.is_last = after.is_none() && number + 1 == gone.len();

@@ -356,6 +356,21 @@ fn a_sketch_or_bitmap_that_was_prolonged_keeps_its_content_although_it_was_made_
 }
 
 #[test]
+fn an_increment_that_finds_its_field_expired_adds_to_the_field_of_a_region_that_has_prolonged_it() {
+    for first in ["HSET k f 100", "HSET k f 100 other 1"] {
+        let mut world = World::new(2);
+        world.run(0, first);
+        world.run(0, "HPEXPIRE k 50 FIELDS 1 f");
+        world.settle("before");
+        world.run(0, "HPERSIST k FIELDS 1 f");
+        world.wait(100);
+        assert_eq!(world.run(1, "HINCRBY k f 3"), ":3\r\n");
+        world.settle("after");
+        assert_eq!(world.run(1, "HGET k f"), "$3\r\n103\r\n", "{first}");
+    }
+}
+
+#[test]
 fn a_counter_in_a_field_that_was_prolonged_keeps_its_value_whichever_region_sends_first() {
     for (first, second) in [(0, 1), (1, 0)] {
         let mut world = World::new(2);
