@@ -243,11 +243,11 @@ fn a_transaction_waits_or_is_refused_before_it_changes_anything() {
 #[test]
 fn a_script_gets_an_error_for_an_undeclared_key_which_is_then_fetched() {
     let get_and_set = "EVAL return(redis.call('set','k',(redis.call('get','k')or(0))+1)) 0";
-    for line in ["EVAL return(redis.call('incr','k')) 0", get_and_set] {
+    for (line, reply) in [("EVAL return(redis.call('incr','k')) 0", ":2\r\n"), (get_and_set, "+OK\r\n")] {
         let mut world = evicted("SET k 1");
         assert!(attempt(&mut world, line).unwrap().starts_with(FETCHING.trim_end()));
         exchange(&mut world);
-        assert!(!attempt(&mut world, line).unwrap().starts_with('-'));
+        assert_eq!(attempt(&mut world, line).unwrap(), reply);
         assert_eq!(world.run(1, "GET k"), "$1\r\n2\r\n");
     }
 }
