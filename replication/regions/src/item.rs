@@ -148,6 +148,11 @@ impl Item {
         let theirs = other.counter.as_ref().map(|counter| &counter.seen);
         self.counter.as_ref().is_some_and(|own| own.seen.has_more_than(theirs))
     }
+    /// Whether a write or a removal has taken increments here that another state has never had.
+    pub fn has_taken_more_than(&self, other: &Item) -> bool {
+        let theirs = other.counter.as_ref().map(|counter| &counter.totals);
+        self.counter.as_ref().is_some_and(|own| own.seen.has_more_than(theirs))
+    }
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
         self.version > other.version || self.has_added_more_than(other) || self.has_seen_more_than(other)

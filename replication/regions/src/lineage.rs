@@ -101,6 +101,18 @@ impl Lineage {
         }
     }
 
+    /// Whether it has no trace of this change, and takes no batches of its writer.
+    pub fn lacks_former(&self, id: WriterId, change: Stamp) -> bool {
+        let known = self.writer(id).map_or(self.dropped_until, |writer| writer.until.max(writer.touched));
+        id != self.confirmed && Some(id) != self.pending && change > known
+    }
+
+    /// The slot holds such a change. If its writer is a later one after all, its confirmation says so.
+    pub fn touch_former(&mut self, id: WriterId, change: Stamp) {
+        self.touch_total(id, change);
+        self.entry(id).ended_at.get_or_insert(Stamp::default());
+    }
+
     /// In the writer's own region.
     pub fn begin(&mut self, id: WriterId, clock: Stamp) {
         self.writers.reserve_exact(1);
@@ -112,6 +124,11 @@ impl Lineage {
     pub fn accept(&mut self, theirs: &Lineage) {
         self.greatest_term = self.greatest_term.max(theirs.greatest_term).saturating_add(1);
         self.pending = theirs.pending;
+    }
+
+    /// Whether the copy with `theirs` has sent the confirmed writer a resync that never arrived. Another process of its region has.
+    pub fn has_missed_resync(&self, theirs: &Lineage) -> bool {
+        self.pending.is_none() && theirs.pending == Some(self.confirmed) && theirs.greatest_term > self.term
     }
 
     /// The pending writer has had a resync from each region.
@@ -336,7 +353,8 @@ pub(crate) struct History {
 impl History {
     /// Whether this copy has all changes of which `other` may have no record any more.
     pub fn covers(&self, other: &History) -> bool {
-        other.lineages.regions().iter().all(|region| self.covers_in(region, other))
+        let has_older_keys = other.cut != FIRST_CUT || self.cut >= FIRST_CUT;
+        has_older_keys && other.lineages.regions().iter().all(|region| self.covers_in(region, other))
     }
 
     /// Whether `other` can merge a resync of this copy. Of two pasts it must not take the values of one and keep the writers of the other.
@@ -355,7 +373,9 @@ impl History {
         };
         let last =
             theirs.writers.iter().filter(has_settled).map(|writer| writer.until).max().unwrap_or_default();
-        other.cut.min(last) <= self.lineages.of(region).shared_with(theirs)
+        // No copy could have more than `other` itself, and an operator's choice would not help.
+        let needed = other.cut.min(last).min(theirs.shared_with(theirs));
+        other.cut == FIRST_CUT || needed <= self.lineages.of(region).shared_with(theirs)
     }
 
     /// As [`History::presence`], by the lineages alone.
@@ -387,6 +407,8 @@ impl History {
     }
 }
 
+/// It stands above the keys that are older than all regions, and below every change. So it says nothing of any writer.
+pub(crate) const FIRST_CUT: Stamp = Stamp::from_bits(2 * Region::COUNT as u64 - 1);
 /// Writers that a lineage keeps. Files of an older one need an operator's choice. Choice: a node's slots then take 12 MB for each region.
 const WRITERS_MAX: usize = 16;
 /// Writers are dropped only when a later one is confirmed, which waits for all regions.

@@ -1,6 +1,6 @@
 //! How far the regions are with one slot: its clock, the positions, and the cut.
 
-use crate::lineage::WriterId;
+use crate::lineage::{FIRST_CUT, WriterId};
 use crate::region::ByRegion;
 use crate::wire::{Damaged, In, Out};
 use crate::writers::Writers;
@@ -96,6 +96,11 @@ impl Progress {
     /// The cut of a full resync.
     pub fn take_cut(&mut self, cut: Stamp) {
         (self.cut, self.reports, self.has_moved) = (cut, ByRegion::default(), true);
+    }
+    /// The reports stay, since links that are open do not send them again.
+    pub fn make_first_cut(&mut self) {
+        self.observe(FIRST_CUT);
+        self.cut = self.cut.max(FIRST_CUT);
     }
     /// The position of a full resync.
     pub fn set_position(&mut self, region: Region, position: Stamp) {

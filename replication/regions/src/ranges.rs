@@ -328,6 +328,7 @@ impl Merge<'_> {
         records: &[(Address<'_>, &Item)],
     ) -> Vec<Bits> {
         let whole = self.write.ledger.record(Address::item(key, kind, b""));
+        let is_written = whole.as_ref().is_some_and(|whole| whole.is_written);
         let written_here = whole.map(|whole| last_write_of(self.write.me, &whole)).unwrap_or_default();
         // A range that the sender has overwritten stays below that write, whatever has happened here.
         let sent =
@@ -340,13 +341,19 @@ impl Merge<'_> {
             let top_before = top_of(&item);
             item.merge(other);
             item.expired = kept;
-            if is_new && top_of(&item) < written_here && top_of(&item) >= written_there {
+            // A range that the cut has passed was seen here, also if its record is forgotten.
+            let is_unseen = is_new && item.version.stamp > self.write.ledger.cut();
+            if is_unseen && top_of(&item) < written_here && top_of(&item) >= written_there {
                 item.expired = Some(written_here);
                 item.changes.set(self.write.me, self.write.stamp());
             }
             // After a resync a range may come again, also when it is forgotten here.
             let has_news = (is_new || top_of(&item) > top_before) && top_of(&item) > self.write.ledger.cut();
             self.write.ledger.change(*own, |record| *record = item);
+            // Also a range without news has moved to the log's end.
+            if is_written {
+                self.write.ledger.follow_ranges(key, kind);
+            }
             if has_news || !self.write.ledger.has_writers() {
                 taken.extend(Bits::of_name(own.name));
             }

@@ -61,7 +61,7 @@ impl RegionLedger {
         // Nothing is refused from here on.
         let is_kept = |key: &[u8]| {
             full.lacks(key) && !is_made_anew(news.get(key))
-                || news.get(key).is_some_and(|own| is_prolonged(own, sent.get(key)))
+                || news.get(key).is_some_and(|own| is_prolonged((own, values.kind(key)), sent.get(key)))
         };
         let kept = BTreeSet::from_iter(keys.iter().filter(|key| is_kept(key)).cloned());
         // Keys that are listed as evicted because of an earlier resync take this sender's values.
@@ -357,9 +357,9 @@ fn has_only_ranges(own: &OwnRecords) -> bool {
 }
 
 /// Whether this slot has given a key a new expiry time, and the key has expired at the sender. It must keep its items to refuse that (R14).
-fn is_prolonged(own: &OwnRecords, theirs: Option<&SentKey<'_>>) -> bool {
+fn is_prolonged((own, kind): (&OwnRecords, Option<Kind>), theirs: Option<&SentKey<'_>>) -> bool {
     let has_expired = |((part, _), item): (&(Part, &[u8]), &&Item)| {
-        matches!(part, Part::Clear(_) | Part::Item(Kind::Whole(_)))
+        matches!(part, Part::Clear(theirs) | Part::Item(theirs @ Kind::Whole(_)) if Some(*theirs) == kind)
             && item.version.is_removed()
             && item.expired.is_some()
     };
@@ -438,10 +438,13 @@ impl Sieve<'_> {
                 _ if item.expired == Some(RECALL) => false,
                 _ => item.version.is_removed() && lives_there && is_by_old_time(&item),
             };
+            // The range was put on top of a write that the sender lacks, whose value here has its bits (R22).
+            let is_raised = matches!(part, Part::Range(_))
+                && item.expired.is_some_and(|top| self.of(top) == Presence::Missing);
             let is_new = !is_void
                 && match self.of_version(&item) {
                     Presence::Missing => true,
-                    Presence::Present => false,
+                    Presence::Present => is_raised,
                     Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,
                     Presence::Unknown if theirs.shows(address.get(), &item) => false,
                     Presence::Unknown => return None,

@@ -229,6 +229,7 @@ impl Merge<'_> {
 
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
+        self.write.ledger.note_former_totals(other);
         let own = self.write.ledger.state(address, self.write.values);
         let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
         let mut merged = self.merge_states(address, kind, own, other);
@@ -260,6 +261,7 @@ impl Merge<'_> {
         }
         let additions = self.unseen_additions(address.key, kind, &own, other);
         let union = additions.or_else(|| self.note_conflict(address, kind, &own, other));
+        self.note_expired_write(address, &own, other);
         self.revive_if_prolonged(address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
@@ -326,26 +328,49 @@ impl Merge<'_> {
             return true;
         }
         if written > known {
-            return written.region() == *me
-                && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0);
+            return self.is_own_and_ahead(key, &expiry);
         }
         // R26: both regions have the same time for the key, and it is far from due here.
         let is_same_time = written == known || known <= self.senders_cut.max(ledger.cut());
         is_same_time && self.expiry_ms.is_some_and(|at_ms| at_ms > now.0 + EARLY_MS)
     }
 
+    /// Whether the record of a key's expiry time is of this region, and that time has not come.
+    fn is_own_and_ahead(&self, key: &[u8], expiry: &Item) -> bool {
+        let Write { ledger, me, now, .. } = &self.write;
+        expiry.version.stamp.region() == *me
+            && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
+    }
+
+    /// The stamp with which this region has given a key a time that has not come, or none.
+    fn prolonged_at(&self, key: &[u8]) -> Option<Stamp> {
+        let expiry = self.write.ledger.record(Address::expiry(key))?;
+        (expiry.is_written && self.is_own_and_ahead(key, &expiry)).then_some(expiry.version.stamp)
+    }
+
+    /// Counts a write that has expired in its region before it was sent, while this region has prolonged the key.
+    fn note_expired_write(&mut self, address: Address<'_>, own: &Item, removal: &Item) {
+        let (written, cut) = (removal.version.stamp, self.senders_cut.max(self.write.ledger.cut()));
+        let is_unseen = written > own.changes.of(written.region()).max(cut) && removal.version > own.version;
+        if removal.is_removed_by_expiry()
+            && !removal.has_run_out()
+            && (is_unseen || removal.has_taken_more_than(own))
+            && removal.edited_at() > cut
+            && let Some(winner) = self.prolonged_at(address.key).filter(|at| Some(*at) > removal.expired)
+        {
+            let (key, name) = (address.key.to_vec(), Some(address.name.to_vec()));
+            self.received.conflicts.push(Conflict { key, name, winner, loser: written });
+        }
+    }
+
     /// Whether another region has made an item anew because its key had expired there, while this region has prolonged the key (R14).
     fn is_made_after_refused_expiry(&self, key: &[u8], kind: Kind, item: &Item) -> bool {
-        let Write { ledger, me, now, .. } = &self.write;
         if let Kind::Collection(_) = kind {
-            let clear = ledger.record(Address::clear(key, kind));
+            let clear = self.write.ledger.record(Address::clear(key, kind));
             return clear
                 .is_some_and(|clear| clear.is_removed_by_expiry() && self.has_prolonged(key, &clear));
         }
-        let is_own = |expiry: &Item| expiry.is_written && expiry.version.stamp.region() == *me;
-        item.version.is_after_expiry()
-            && ledger.record(Address::expiry(key)).is_some_and(|expiry| is_own(&expiry))
-            && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
+        item.version.is_after_expiry() && self.prolonged_at(key).is_some()
     }
 
     /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).

@@ -265,11 +265,14 @@ impl RegionLedger {
         kinds.clear();
         let (mut out, mut count, mut looked_at) = (Out::new(records), 0, 0);
         *is_last = true;
+        let mut previous: Option<&Entry> = None;
         for entry in self.records.after(cursor.place) {
-            if out.len() + looked_at * RECORD_BYTES >= bytes_max.max(1) {
+            let is_full = out.len() + looked_at * RECORD_BYTES >= bytes_max.max(1);
+            if is_full && !previous.is_some_and(|value| is_expiry_of(entry, value)) {
                 *is_last = false;
                 break;
             }
+            previous = Some(entry);
             (cursor.place, looked_at) = (entry.place, looked_at + 1);
             if cursor.lacks(entry) {
                 count += self.write_entry(entry, values, &mut out);
@@ -357,4 +360,10 @@ pub(crate) fn without_patches(mut record: Cow<'_, Item>) -> Cow<'_, Item> {
         (removal.value, removal.is_written) = (None, false);
     }
     record
+}
+
+/// A value and the expiry time behind it go in one batch. If their region were lost in between, the value would take an old time.
+fn is_expiry_of(entry: &Entry, value: &Entry) -> bool {
+    let (own, value) = (entry.address.get(), value.address.get());
+    own.part == Part::Expiry && own.key == value.key && matches!(value.part, Part::Item(Kind::Whole(_)))
 }

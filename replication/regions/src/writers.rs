@@ -13,7 +13,6 @@ use crate::region::ByRegion;
 use crate::send::Report;
 use crate::wire::{Damaged, In, Out};
 use crate::{Batch, Members, Positions, Region, RegionLedger, RegionSet, Stamp};
-use proto::WallMs;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,13 +122,13 @@ impl RegionLedger {
     }
 
     /// Puts the cut above the keys that are older than the region, before another region gets them. A copy that has lost them then
-    /// lacks something that is settled, and gets a full resync.
-    pub fn settle_older_keys(&mut self, me: Region) {
-        if self.cut() == Stamp::default() {
-            let least = Stamp::at(WallMs(0), me).closed();
-            self.progress.observe(least);
-            self.progress.take_cut(least);
-            self.writers_mut().lineage(me).advance(WriterId::default(), least);
+    /// lacks something that is settled, and gets a full resync. `keys`: all of the slot, which has some.
+    pub fn settle_older_keys(&mut self, members: &Members, keys: impl FnOnce() -> Vec<Vec<u8>>) {
+        // After the first join, keys with records are younger. A cut for them would cost the other members a full resync.
+        let is_first_join = members.others.iter().count() <= 1;
+        if self.cut() == Stamp::default() && (is_first_join || keys().iter().any(|key| self.is_settled(key)))
+        {
+            self.progress.make_first_cut();
         }
     }
 
@@ -153,6 +152,9 @@ impl RegionLedger {
             Some(pending) if pending.is_held => Step::Wait,
             Some(pending) if !pending.is_synced => {
                 let own = self.history(members);
+                if own.lineages.of(members.me).has_missed_resync(pending.history.lineages.of(members.me)) {
+                    return Step::BeginAgain;
+                }
                 match (own.may_resync(&pending.history), pending.history.may_resync(&own)) {
                     _ if pending.yields => Step::Resync,
                     (true, _) => Step::Resync,
@@ -288,6 +290,20 @@ impl RegionLedger {
             }
         }
         keys
+    }
+
+    /// Notes the totals of former writers that another region passes on. No position covers them, and their sum will leave no record.
+    pub(crate) fn note_former_totals(&mut self, item: &Item) {
+        for (region, total) in item.counter.iter().flat_map(|counter| counter.totals.iter()) {
+            let progress = &self.progress;
+            if total.writer == progress.writer() || progress.steady_sender == Some((region, total.writer)) {
+                continue;
+            }
+            let is_news = |own: &Writers| own.lineages.of(region).lacks_former(total.writer, total.last);
+            if progress.writers.as_deref().is_some_and(is_news) {
+                self.writers_mut().lineage(region).touch_former(total.writer, total.last);
+            }
+        }
     }
 
     /// Whether a batch is of the writer that this slot has sent its last resync, and follows the resync of its region.

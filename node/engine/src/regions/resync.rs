@@ -169,13 +169,9 @@ pub fn settle_older_keys(engine: &Engine, regions: &Regions, guard: &SlotGuard<'
     }
     let mut cell = regions.cell_to_use(guard.slot());
     if cell.has_writer && !guard.db(DB).is_empty() {
-        let (own, members) = (cell.open().0, regions.members());
-        // After the first join, keys with records are younger. A cut for them would cost the other members a full resync.
-        let is_first_join = members.others.iter().count() <= 1;
-        if is_first_join || all_keys(guard).iter().any(|key| own.ledger.is_settled(key)) {
-            own.ledger.settle_older_keys(members.me);
-            publish(engine, regions, guard.slot(), own);
-        }
+        let own = cell.open().0;
+        own.ledger.settle_older_keys(&regions.members(), || all_keys(guard));
+        publish(engine, regions, guard.slot(), own);
     }
     true
 }

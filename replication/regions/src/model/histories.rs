@@ -398,7 +398,7 @@ fn a_member_is_there_unless_a_region_has_removed_it() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_see_everything_are_one_plain_server() {
-    for seed in seeds(2000) {
+    for seed in seeds(2000).chain([401_156, 401_204]) {
         let (mut history, mut plain) = (History::new(seed, None), Maps::default());
         // Floating-point sums depend on their order.
         history.commands.retain(|command| !command.contains('.'));
@@ -457,7 +457,7 @@ fn what_one_region_writes_alone_is_what_a_plain_server_has() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_through_the_resyncs_of_failovers() {
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([413_918]) {
         let mut history = History::with_one_writer(seed);
         history.world.use_writers(seed);
         let lines = history.run().0;

@@ -4,7 +4,9 @@
 //! lost, and none may count twice. Where the rules cannot decide, an operator chooses. A write that two processes have sent may outlast its
 //! removal: that is counted, and must be rare.
 
+use super::commands::run_plain;
 use super::histories::{History, RANGES, seeds};
+use super::maps::Maps;
 use super::resyncs::{Commands, Resyncs};
 use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
@@ -338,14 +340,17 @@ fn writers_agree_after_copies_have_spoken() {
 fn writers_agree_after_restores_and_copies_in_all_regions() {
     run_all(
         Faults::Anywhere,
-        &[1300, 13_424, 21_995, 23_916, 24_430, 37_710, 106_830, 112_533, 173_703, 174_364, 214_029],
+        &[
+            1300, 13_424, 21_995, 23_916, 24_430, 37_710, 51_209, 106_830, 112_533, 173_703, 174_364,
+            214_029, 300_650, 302_892,
+        ],
     );
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_evict_and_are_lost() {
-    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987]) {
+    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226]) {
         let mut history = History::new(seed, None);
         history.world.use_writers(seed);
         history.has_sudden_losses = seed % 3 == 0;
@@ -353,6 +358,26 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
         history.run();
         assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
         assert_eq!(history.world.resyncs().full, 0);
+    }
+}
+
+/// Release 0.3.0 has put no cut above such keys, so the region that fills the next one does that.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
+    for seed in seeds(2000).chain([27_059, 39_873, 50_422]) {
+        let (mut history, mut older) = (History::new(seed, None), Maps::default());
+        run_plain(&mut older, "SET older 1");
+        for site in history.world.sites.values_mut() {
+            (site.primary.maps, site.replica.maps) = (older.clone(), older.clone());
+        }
+        history.commands.retain(|command| *command != "FLUSHALL");
+        history.world.use_writers(seed);
+        history.has_sudden_losses = seed % 3 == 0;
+        history.small = if seed % 4 == 0 { vec![1] } else { Vec::new() };
+        history.run();
+        assert_eq!(history.world.agreed().text("older"), "1");
+        assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
     }
 }
 
@@ -397,7 +422,7 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn slots_of_an_older_release_get_writers_at_any_moment() {
-    for seed in seeds(4000) {
+    for seed in seeds(4000).chain([400_198, 409_959]) {
         let commands = [None, Some(&["INCRBY a U"][..]), Some(&["SADD a U"][..])][seed as usize % 3];
         let (mut history, has_lapsed, is_mutual) =
             (History::new(seed, commands), seed % 4 >= 2, seed % 4 == 3);

@@ -176,6 +176,32 @@ fn only_writes_that_have_not_seen_each_other_are_conflicts() {
 }
 
 #[test]
+fn what_an_expiry_takes_from_a_prolonged_key_is_a_conflict() {
+    for (before, elsewhere, conflicts) in [
+        ("SADD k a", "WAIT", 0),
+        ("SADD k a", "SREM k a; WAIT", 0),
+        ("SADD k a", "WAIT; SADD k b", 0),
+        ("SADD k a", "SADD k b; SADD k c; WAIT", 2),
+        ("RPUSH k a; RPUSH k b", "LPOP k; RPUSH k a; WAIT", 1),
+        ("INCRBY k 1", "WAIT", 0),
+        ("INCRBY k 1", "INCRBY k 3; WAIT", 1),
+        ("SET k a", "WAIT; SET k b", 0),
+        ("PFADD k a", "WAIT; PFADD k b", 0),
+    ] {
+        for forgets in [false, true] {
+            let mut world = World::new(2);
+            world.use_writers(1);
+            run_lines(&mut world, 0, &format!("{before}; EXPIREAT k 50"));
+            world.settle(forgets);
+            run_lines(&mut world, 0, "PERSIST k");
+            run_lines(&mut world, 1, elsewhere);
+            world.settle(true);
+            assert_eq!(world.counts.conflicts, conflicts, "{before}; {elsewhere}");
+        }
+    }
+}
+
+#[test]
 fn a_key_that_was_written_often_is_sent_once_and_leaves_no_record() {
     let mut world = World::new(2);
     (0..1000).for_each(|n| world.run(0, &format!("SET k {n}")));

@@ -477,6 +477,11 @@ impl World {
 
     /// A new region gets the slot from `source`.
     pub fn fill(&mut self, new: u8, source: u8) {
+        let Site { primary: Copy { slot, maps, .. }, members, last_set, .. } = self.site(source);
+        if slot.ledger.has_writers() && !maps.0.is_empty() {
+            last_set.clear();
+            slot.ledger.settle_older_keys(members, || Vec::from_iter(maps.0.keys().cloned()));
+        }
         self.replicate(source);
         let from = self.site(source);
         from.tenure.claim(&from.primary.slot.ledger);
