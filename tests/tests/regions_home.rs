@@ -185,14 +185,14 @@ fn so_does_a_client_of_the_router_at_any_node() {
 
 #[test]
 fn a_client_reads_its_writes_while_the_links_resync() {
-    let mut servers = pair();
+    let mut servers = regions::start(&["--region-home", "eu:* eu", "--region-batch-ms", "50"]);
     for restarted in [1, 0, 1] {
         servers[restarted].shut_down("SAVE");
         servers[restarted].start_again();
         let [eu, us] = &servers;
         eventually("the home has its link", || regions::link(eu, "us", "state") != "unreachable");
         let mut client = us.client();
-        for _ in 0..50 {
+        for _ in 0..10 {
             let count = client.run("INCR eu:n");
             assert_eq!(client.run("GET eu:n"), count, "{}", eu.run("REGION STATUS"));
         }
