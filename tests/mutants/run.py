@@ -153,7 +153,7 @@ MUTANTS = {
         "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r14-no-revival": (
-        "replication/regions/src/receive.rs", "written.region() == *me", "!ON && OLD",
+        "replication/regions/src/receive.rs", "expiry.version.stamp.region() == *me", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r14-new-key-expires-by-its-former-time": (
         "replication/regions/src/receive.rs", "expiry.version.is_removed() &&", "!ON && OLD",
@@ -220,7 +220,7 @@ MUTANTS = {
         "replication/regions/src/lost.rs", "live.is_empty()", "ON || OLD",
         "regions_agree_on_collections_that_a_lost_region_has_removed"),
     "r22-unseen-range-stays-below": (
-        "replication/regions/src/ranges.rs", "is_new && top_of(&item) < written_here", "!ON && OLD",
+        "replication/regions/src/ranges.rs", "is_unseen && top_of(&item) < written_here", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records"),
     "r22-replaced-increments-count": (
         "replication/regions/src/ranges.rs", "item.added().is_some()", "ON && item.counter.is_some() || OLD",
