@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Puts mistakes into the source, and checks that a named test notices each of them.
 
-usage: run.py [--check] [NAME ...]     --check: only look whether each mutant still finds its place in the source
+usage: run.py [--check] [NAME ...]     --check: only look whether each mutant still finds its place and its test in the source
 
 All mutants are compiled into one build, and the variable SHOAL_MUTANT turns one of them on. The source is changed in place, so that
 the build's cache serves, and is put back at the end. The server itself has no trace of them. CARGO names another cargo.
@@ -101,7 +101,7 @@ MUTANTS = {
         "regions_agree_after_any_history"),
     "r2-totals-not-merged": (
         "replication/regions/src/item.rs", "own.seen.join(&other.seen);", "if !ON { OLD }",
-        "every_row_holds_in_both_orders_with_and_without_records"),
+        "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r3-one-region-not-awaited": (
         "replication/regions/src/progress.rs", "self.awaited(members).iter().map(|region| self.reports.of(region))",
         "OLD.skip(usize::from(ON))",
@@ -145,16 +145,16 @@ MUTANTS = {
     "r12-each-keeps-its-type": (
         "replication/regions/src/receive.rs", "let (winner, loser) = (newest.max(others), newest.min(others));",
         "OLD let others = if ON { newest } else { others };",
-        "every_row_holds_in_both_orders_with_and_without_records"),
+        "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r13-new-key-without-expiry": (
         "replication/regions/src/write.rs", "None => {", "None if ON => {} OLD",
         "regions_agree_after_any_history"),
     "r13-expiry-goes-with-the-key": (
         "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
-        "every_row_holds_in_both_orders_with_and_without_records"),
+        "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r14-no-revival": (
         "replication/regions/src/receive.rs", "expiry.version.stamp.region() == *me", "!ON && OLD",
-        "every_row_holds_in_both_orders_with_and_without_records"),
+        "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r14-new-key-expires-by-its-former-time": (
         "replication/regions/src/receive.rs", "expiry.version.is_removed() &&", "!ON && OLD",
         "a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_of_its_items"),
@@ -209,7 +209,7 @@ MUTANTS = {
     "r15-place-given-again": (
         "replication/regions/src/list.rs", "Gap::Back(_) => [high, high].concat(),",
         "Gap::Back(Some(last)) if ON => [last, &last[..STEP_BYTES]].concat(), OLD",
-        "every_row_holds_in_both_orders_with_and_without_records"),
+        "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r17-lost-region-not-passed-on": (
         "replication/regions/src/send.rs", "detours.union(members.lost)", "(if ON { detours } else { OLD })",
         "regions_agree_after_any_history"),
@@ -221,7 +221,7 @@ MUTANTS = {
         "regions_agree_on_collections_that_a_lost_region_has_removed"),
     "r22-unseen-range-stays-below": (
         "replication/regions/src/ranges.rs", "is_unseen && top_of(&item) < written_here", "!ON && OLD",
-        "every_row_holds_in_both_orders_with_and_without_records"),
+        "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r22-replaced-increments-count": (
         "replication/regions/src/ranges.rs", "item.added().is_some()", "ON && item.counter.is_some() || OLD",
         "what_one_region_writes_alone_is_what_a_plain_server_has"),
@@ -242,6 +242,13 @@ def mutated_sources():
         is_on = f'std::env::var_os("SHOAL_MUTANT").is_some_and(|name| name == "{name}")'
         texts[path] = text.replace(old, new.replace("ON", is_on).replace("OLD", old))
     return texts
+
+
+def check_tests_exist() -> None:
+    for test in sorted({mutant[-1] for mutant in MUTANTS.values()}):
+        search = ["git", "grep", "--quiet", "--fixed-strings", f"fn {test}(", "--", "*.rs"]
+        if subprocess.run(search, cwd=ROOT, check=False).returncode != 0:
+            raise SystemExit(f"there is no test {test}")
 
 
 @contextlib.contextmanager
@@ -273,6 +280,7 @@ def main():
     names = sys.argv[1:] or list(MUTANTS)
     if names == ["--check"]:
         mutated_sources()
+        check_tests_exist()
         return
     if set(names) - set(MUTANTS):
         raise SystemExit(__doc__)
