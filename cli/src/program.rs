@@ -1,5 +1,6 @@
 //! The program: reads the command line, and runs what it asks for.
 
+use crate::client::{ClientError, is_late};
 use crate::cluster;
 use crate::command_line::CommandLine;
 use crate::connection::{Before, ConnectionOptions, Target};
@@ -164,6 +165,9 @@ fn from_stdin(session: &mut Session, style: Style) -> ExitCode {
 }
 
 fn print_reply(session: &mut Session, command: &[Vec<u8>], style: Style) -> u8 {
+    // A login that breaks off is no sign of a shutdown.
+    let is_shutdown = command.first().is_some_and(|name| name.eq_ignore_ascii_case(b"SHUTDOWN"))
+        && session.connect().is_ok();
     let printed = session.call(command, &mut |text| eprintln!("{text}")).and_then(|value| {
         let written = std::io::stdout().write_all(&format(&value, style));
         if written.is_ok() && session.is_streaming(command, &value) {
@@ -171,8 +175,13 @@ fn print_reply(session: &mut Session, command: &[Vec<u8>], style: Style) -> u8 {
         }
         Ok(if written.is_err() || value.is_error() { ERROR_REPLY } else { 0 })
     });
-    printed.unwrap_or_else(|error| {
-        eprintln!("{error}");
-        NO_CONNECTION
-    })
+    match printed {
+        Ok(code) => code,
+        // A server that shuts down closes the connection without a reply.
+        Err(ClientError::Broken(_, why)) if is_shutdown && !is_late(&why) => 0,
+        Err(error) => {
+            eprintln!("{error}");
+            NO_CONNECTION
+        }
+    }
 }
