@@ -3,10 +3,12 @@
 usage: run.py FOLDER     Needs root, buildah, Helm, qemu-user and micromamba.
 """
 
+import gzip
 import hashlib
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -148,7 +150,10 @@ def launchers(work: Path, machine: str) -> Path:
 def container_of_image(work: Path) -> Iterator[list[str]]:
     """Loads the image's file into an empty store. Gives the words that run a program in it, as the image's user."""
     buildah = ["buildah", "--root", f"{work}/store", "--runroot", f"{work}/run", "--storage-driver", "vfs"]
-    container = output(*buildah, "from", "--quiet", f"docker-archive:{IMAGE}")
+    # Debian 12's Buildah takes the compressed file for a damaged one.
+    with gzip.open(IMAGE) as packed, open(work / "image.tar", "wb") as plain:
+        shutil.copyfileobj(packed, plain)
+    container = output(*buildah, "from", "--quiet", f"docker-archive:{work}/image.tar")
     try:
         names = output(*buildah, "images", "--format", "{{.Name}}:{{.Tag}}")
         check(os.path.basename(names) == f"shoal:{VERSION}", f"the image is loaded as {names}")
