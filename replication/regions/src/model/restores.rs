@@ -361,7 +361,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
     }
 }
 
-/// Release 0.3.0 has put no cut above such keys, so the region that fills the next one does that.
+/// No cut stands above such keys yet, so the region that fills the next one puts it there.
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
