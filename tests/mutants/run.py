@@ -153,11 +153,16 @@ MUTANTS = {
         "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r14-no-revival": (
-        "replication/regions/src/receive.rs", "expiry.version.stamp.region() == *me", "!ON && OLD",
+        "replication/regions/src/receive.rs", "written.region() == *me", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r14-new-key-expires-by-its-former-time": (
         "replication/regions/src/receive.rs", "expiry.version.is_removed() &&", "!ON && OLD",
         "a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_of_its_items"),
+    "r38-unsent-values-expire": (
+        "replication/regions/src/expired.rs", "!is_unsettled", "ON || OLD", "every_row_holds_whichever_way_its_records_take"),
+    "r38-a-new-key-gets-what-has-expired": (
+        "replication/regions/src/expired.rs", "self.key_made_at(key).time() < due", "(ON || OLD)",
+        "every_row_holds_whichever_way_its_records_take"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),

@@ -14,7 +14,6 @@ use crate::ledger::{decode_expiry, encode_expiry};
 use crate::receive::Merge;
 use crate::wire::{Damaged, In, Out};
 use crate::{Kind, Region, RegionLedger, Stamp, Write};
-use proto::WallMs;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -181,20 +180,13 @@ impl RegionLedger {
     pub fn has_evicted(&self, key: &[u8]) -> bool {
         self.evicted.keys.contains_key(key)
     }
-    /// The same for a key of this kind whose expiry time has not come.
-    pub(crate) fn has_evicted_alive(&self, key: &[u8], kind: Kind, now: WallMs) -> bool {
-        self.evicted
-            .keys
-            .get(key)
-            .is_some_and(|own| own.kind == kind && own.expiry_ms.is_none_or(|at_ms| at_ms > now.0))
-    }
     pub fn evicted_keys(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.evicted.keys.keys().map(|key| &key[..])
     }
 }
 
 /// The record that removes a key as a whole.
-fn removal_of(key: &[u8], kind: Kind) -> Address<'_> {
+pub(crate) fn removal_of(key: &[u8], kind: Kind) -> Address<'_> {
     match kind {
         Kind::Whole(_) => Address::item(key, kind, b""),
         Kind::Collection(_) => Address::clear(key, kind),

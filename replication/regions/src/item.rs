@@ -2,6 +2,7 @@
 //!
 //! An item shows its written value, plus what regions have added to it and no write or removal has seen.
 
+use crate::expired::Unsent;
 use crate::lineage::WriterId;
 use crate::region::ByRegion;
 use crate::totals::{Total, Totals};
@@ -100,6 +101,9 @@ pub(crate) struct Item {
     /// Of a whole value: its last change by a command or by expiry, where later ones only send it again or recall it.
     /// Of an item with a new time: the write of its value. Only slots with writers keep it.
     pub edited: Option<Stamp>,
+    /// Of an expiry time: see [`Item::key_made_at`]. Of a counter: the increment that has made it. Only slots with writers keep it.
+    pub born: Stamp,
+    pub unsent: Option<Box<Unsent>>,
 }
 
 impl Item {
@@ -121,6 +125,8 @@ impl Item {
                 && self.expired.is_none()
                 && self.origin == Stamp::default()
                 && self.edited.is_none()
+                && self.born == Stamp::default()
+                && self.unsent.is_none()
         })
     }
     /// The stamp for which it equals [`Item::written`].
@@ -148,10 +154,17 @@ impl Item {
         let theirs = other.counter.as_ref().map(|counter| &counter.seen);
         self.counter.as_ref().is_some_and(|own| own.seen.has_more_than(theirs))
     }
-    /// Whether a write or a removal has taken increments here that another state has never had.
-    pub fn has_taken_more_than(&self, other: &Item) -> bool {
-        let theirs = other.counter.as_ref().map(|counter| &counter.totals);
-        self.counter.as_ref().is_some_and(|own| own.seen.has_more_than(theirs))
+    /// This state without the increments that neither it nor another has seen.
+    pub fn as_seen_by(&self, other: &Item) -> Item {
+        let mut item = self.clone();
+        if let Some(counter) = &mut item.counter {
+            let mut seen = counter.seen.clone();
+            if let Some(other) = &other.counter {
+                seen.join(&other.seen);
+            }
+            counter.totals = counter.totals.up_to(&seen);
+        }
+        item
     }
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
@@ -176,7 +189,11 @@ impl Item {
 
     /// Its memory outside the record.
     pub fn outside_bytes(&self) -> usize {
-        self.value.as_ref().map_or(0, Vec::len) + self.counter.as_ref().map_or(0, |_| size_of::<Counter>())
+        let unsent =
+            self.unsent.as_ref().map_or(0, |unsent| size_of::<Unsent>() + unsent.item.outside_bytes());
+        self.value.as_ref().map_or(0, Vec::len)
+            + self.counter.as_ref().map_or(0, |_| size_of::<Counter>())
+            + unsent
     }
 
     /// A write in this region. `value`: `None` if the keyspace has it.
@@ -243,7 +260,7 @@ impl Item {
             counter.seen = counter.totals.clone();
         }
         self.changes.set(stamp.region(), stamp);
-        (self.origin, self.edited) = (Stamp::default(), None);
+        (self.origin, self.edited, self.born) = (Stamp::default(), None, Stamp::default());
     }
     /// An increment in this region.
     pub fn add(&mut self, amount: Amount, stamp: Stamp, writer: WriterId) {
@@ -285,6 +302,13 @@ impl Item {
         } else if other.version == self.version {
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
+        }
+    }
+
+    /// Takes the increments of another state, also those that a write or a removal has seen there.
+    pub fn join_totals(&mut self, other: &Item) {
+        if let Some(other) = &other.counter {
+            self.counter.get_or_insert_default().totals.join(&other.totals);
         }
     }
 

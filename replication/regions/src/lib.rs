@@ -15,6 +15,7 @@ mod additions;
 mod address;
 mod entry;
 mod evicted;
+mod expired;
 mod hidden;
 mod index;
 mod item;

@@ -334,7 +334,7 @@ impl Merge<'_> {
         let sent =
             records.iter().find(|(own, item)| *own == Address::item(key, kind, b"") && item.is_written);
         let written_there = sent.map(|(_, whole)| time_of(whole)).unwrap_or_default();
-        let mut taken = Vec::new();
+        let (mut taken, mut has_moved) = (Vec::new(), false);
         for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
             let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();
             let (is_new, kept) = (other.version > item.version, item.expired.max(other.expired));
@@ -350,13 +350,14 @@ impl Merge<'_> {
             // After a resync a range may come again, also when it is forgotten here.
             let has_news = (is_new || top_of(&item) > top_before) && top_of(&item) > self.write.ledger.cut();
             self.write.ledger.change(*own, |record| *record = item);
-            // Also a range without news has moved to the log's end.
-            if is_written {
-                self.write.ledger.follow_ranges(key, kind);
-            }
+            has_moved = true;
             if has_news || !self.write.ledger.has_writers() {
                 taken.extend(Bits::of_name(own.name));
             }
+        }
+        // Also a range without news has moved to the log's end.
+        if has_moved && is_written {
+            self.write.ledger.follow_ranges(key, kind);
         }
         taken
     }

@@ -427,8 +427,7 @@ impl Sieve<'_> {
         let mut news = Vec::new();
         for (address, mut item) in records {
             let Address { part, name, .. } = address.get();
-            let record = theirs.records.get(&(part, name)).copied();
-            let is_void = match part {
+            let mut is_void = match part {
                 Part::Range(_) => top_of(&item) < whole_time,
                 Part::Expiry => item.version.is_removed() && lives_there && !is_replaced,
                 // The same holds for an item with a time of its own.
@@ -441,29 +440,56 @@ impl Sieve<'_> {
             // The range was put on top of a write that the sender lacks, whose value here has its bits (R22).
             let is_raised = matches!(part, Part::Range(_))
                 && item.expired.is_some_and(|top| self.of(top) == Presence::Missing);
-            let is_new = !is_void
-                && match self.of_version(&item) {
-                    Presence::Missing => true,
-                    Presence::Present => is_raised,
-                    Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,
-                    Presence::Unknown if theirs.shows(address.get(), &item) => false,
-                    Presence::Unknown => return None,
-                };
-            let is_void = is_void || !is_new && item.version.is_revived();
-            self.keep_new_increments(&mut item, (part, is_new, is_void), record, values)?;
-            // A new time does not bring back the value that this slot had.
-            if let (Part::Item(kind), Some(value), Some(own)) = (part, theirs.items.get(name), &item.value)
-                && is_new
-                && record.is_none()
-                && item.retimed_write().is_some_and(|write| self.of(write) == Presence::Present)
-            {
-                item.value = Some(values.with_time_of(kind, Some(value), own));
+            let mut unsent = item.unsent.take();
+            if let Some(expired) = unsent.take_if(|_| is_void) {
+                // It lives on at the sender, so only what it had before the expiry can be news.
+                let removal = std::mem::replace(&mut item, expired.item);
+                item.join_totals(&removal);
+                is_void = item.is_removed_by_expiry();
             }
-            if is_new || item.counter.is_some() {
+            let is_news = self.sift(address.get(), &mut item, (is_void, is_raised), theirs, values)?;
+            if let Some(mut unsent) = unsent
+                && self.sift(address.get(), &mut unsent.item, (false, false), theirs, values)?
+            {
+                item.unsent = Some(unsent);
+            }
+            if is_news {
                 news.push((address, item));
             }
         }
         Some(news)
+    }
+
+    /// Leaves an item with what the sender lacks, and returns whether there is any. `None`: that cannot be said.
+    fn sift(
+        &self,
+        address: Address<'_>,
+        item: &mut Item,
+        (is_void, is_raised): (bool, bool),
+        theirs: &SentKey<'_>,
+        values: &dyn Values,
+    ) -> Option<bool> {
+        let Address { part, name, .. } = address;
+        let record = theirs.records.get(&(part, name)).copied();
+        let is_new = !is_void
+            && match self.of_version(item) {
+                Presence::Missing => true,
+                Presence::Present => is_raised,
+                Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,
+                Presence::Unknown if theirs.shows(address, item) => false,
+                Presence::Unknown => return None,
+            };
+        let is_void = is_void || !is_new && item.version.is_revived();
+        self.keep_new_increments(item, (part, is_new, is_void), record, values)?;
+        // A new time does not bring back the value that this slot had.
+        if let (Part::Item(kind), Some(value), Some(own)) = (part, theirs.items.get(name), &item.value)
+            && is_new
+            && record.is_none()
+            && item.retimed_write().is_some_and(|write| self.of(write) == Presence::Present)
+        {
+            item.value = Some(values.with_time_of(kind, Some(value), own));
+        }
+        Some(is_new || item.counter.is_some())
     }
 
     /// Leaves an item with the totals that the sender lacks. Without `is_new` its version goes, and the other totals go into its value.

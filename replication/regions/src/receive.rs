@@ -175,7 +175,14 @@ impl Merge<'_> {
         strings.into_iter().for_each(|string| self.show_patched(key, string));
         let Write { ledger, values, .. } = &mut self.write;
         if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
-            ledger.change(*address, |own| own.merge(expiry));
+            let (cut, has_writers) = (ledger.cut(), ledger.has_writers());
+            ledger.change(*address, |own| {
+                let made_at = if kind_before.is_some() { own.key_made_at() } else { expiry.key_made_at() };
+                own.merge(expiry);
+                if has_writers {
+                    own.set_key_made_at(made_at, cut);
+                }
+            });
         }
         let is_here = values.kind(key).is_some();
         if is_here {
@@ -230,9 +237,15 @@ impl Merge<'_> {
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
         self.write.ledger.note_former_totals(other);
-        let own = self.write.ledger.state(address, self.write.values);
+        let mut own = self.write.ledger.state(address, self.write.values);
+        let has_unsent = own.unsent.is_some() || other.unsent.is_some();
+        let unsent = if has_unsent { self.take_unsent(address, kind, &mut own, other) } else { None };
         let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
         let mut merged = self.merge_states(address, kind, own, other);
+        if unsent.is_some() && (merged.is_live() || !merged.is_removed_by_command()) {
+            merged.unsent = unsent;
+            merged.drop_needless_unsent(self.write.ledger.cut());
+        }
         // What this region has added is no command, unless it has written a new value.
         let last = merged.changes.greatest();
         if is_whole && last > edited && last != merged.version.stamp && self.write.ledger.has_writers() {
@@ -242,7 +255,13 @@ impl Merge<'_> {
     }
 
     #[inline]
-    fn merge_states(&mut self, address: Address<'_>, kind: Kind, mut own: Item, other: &Item) -> Item {
+    pub(crate) fn merge_states(
+        &mut self,
+        address: Address<'_>,
+        kind: Kind,
+        mut own: Item,
+        other: &Item,
+    ) -> Item {
         if self.stays_removed(address, kind, &own, other) {
             own.merge(other);
             own.remove(self.write.ledger.cut(), None, self.write.stamp());
@@ -255,13 +274,13 @@ impl Merge<'_> {
             return own;
         }
         self.keep_sum_if_retimed(kind, &mut own, other);
+        self.keep_settled_increments(kind, &mut own, other);
         if self.join_in_time(kind, &mut own, other) {
             own.merge(other);
             return own;
         }
         let additions = self.unseen_additions(address.key, kind, &own, other);
         let union = additions.or_else(|| self.note_conflict(address, kind, &own, other));
-        self.note_expired_write(address, &own, other);
         self.revive_if_prolonged(address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
@@ -300,67 +319,50 @@ impl Merge<'_> {
                 false => removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own),
             };
         if own.is_live() && (removal.version > own.version || hides_ranges) && !is_sent && is_refused(own) {
-            let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
-            let version =
-                if is_patched { Version::written(stamp) } else { removal.version.revived(self.write.me) };
-            if removal.expired == Some(RECALL) && !is_patched {
-                // Several regions write it again. A sum of one would hide the increments that only another has seen.
+            let version = removal.version.revived(self.write.me);
+            if is_patched {
+                let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
+                own.write(Version::written(stamp), shown, stamp);
+            } else if removal.expired == Some(RECALL) {
+                // A recall takes no increments.
                 own.version = version;
-                own.changes.set(self.write.me, stamp);
+                own.changes.set(self.write.me, self.write.stamp());
+            } else if self.has_expired_here(key, kind, own) && !self.takes_of_new_key(key, own, removal) {
+                return;
             } else {
-                own.write(version, shown, stamp);
+                self.write_what_is_taken(kind, own, removal, version);
             }
             self.received.revived += 1;
         }
     }
 
     fn has_prolonged(&self, key: &[u8], removal: &Item) -> bool {
-        let Write { ledger, me, now, .. } = &self.write;
         let Some(known) = removal.expired.filter(|_| removal.version.is_removed()) else { return false };
-        if known == RECALL {
-            return true;
-        }
+        known == RECALL || self.refuses_expiry(key, known, removal.made_at().region())
+    }
+
+    /// Whether a key outlives its expiry in the region `remover`. `known`: the stamp of the time that it had there.
+    pub(crate) fn refuses_expiry(&self, key: &[u8], known: Stamp, remover: Region) -> bool {
+        let Write { ledger, me, now, .. } = &self.write;
         let expiry = ledger.record(Address::expiry(key)).unwrap_or_default();
-        let written = expiry.version.stamp;
+        let (written, has_changed) = (expiry.version.stamp, expiry.changes.of(*me) > known);
         // A key that was made anew here has no time. A third region may have passed its items on before that news.
         let has_replaced_it = written >= known || known == known.closed();
-        if expiry.version.is_removed() && expiry.changes.of(*me) > known && has_replaced_it {
+        if expiry.version.is_removed() && has_changed && has_replaced_it && expiry.key_made_at() > known {
             return true;
         }
         if written > known {
-            return self.is_own_and_ahead(key, &expiry);
+            // The later time may be that of a key which the remover has made anew since.
+            let has_kept_it = written.region() == remover && has_changed && expiry.key_made_at() <= known;
+            return (written.region() == *me || has_kept_it) && self.is_time_ahead(key);
         }
         // R26: both regions have the same time for the key, and it is far from due here.
         let is_same_time = written == known || known <= self.senders_cut.max(ledger.cut());
         is_same_time && self.expiry_ms.is_some_and(|at_ms| at_ms > now.0 + EARLY_MS)
     }
 
-    /// Whether the record of a key's expiry time is of this region, and that time has not come.
-    fn is_own_and_ahead(&self, key: &[u8], expiry: &Item) -> bool {
-        let Write { ledger, me, now, .. } = &self.write;
-        expiry.version.stamp.region() == *me
-            && ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > now.0)
-    }
-
-    /// The stamp with which this region has given a key a time that has not come, or none.
-    fn prolonged_at(&self, key: &[u8]) -> Option<Stamp> {
-        let expiry = self.write.ledger.record(Address::expiry(key))?;
-        (expiry.is_written && self.is_own_and_ahead(key, &expiry)).then_some(expiry.version.stamp)
-    }
-
-    /// Counts a write that has expired in its region before it was sent, while this region has prolonged the key.
-    fn note_expired_write(&mut self, address: Address<'_>, own: &Item, removal: &Item) {
-        let (written, cut) = (removal.version.stamp, self.senders_cut.max(self.write.ledger.cut()));
-        let is_unseen = written > own.changes.of(written.region()).max(cut) && removal.version > own.version;
-        if removal.is_removed_by_expiry()
-            && !removal.has_run_out()
-            && (is_unseen || removal.has_taken_more_than(own))
-            && removal.edited_at() > cut
-            && let Some(winner) = self.prolonged_at(address.key).filter(|at| Some(*at) > removal.expired)
-        {
-            let (key, name) = (address.key.to_vec(), Some(address.name.to_vec()));
-            self.received.conflicts.push(Conflict { key, name, winner, loser: written });
-        }
+    fn is_time_ahead(&self, key: &[u8]) -> bool {
+        self.write.ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > self.write.now.0)
     }
 
     /// Whether another region has made an item anew because its key had expired there, while this region has prolonged the key (R14).
@@ -370,7 +372,11 @@ impl Merge<'_> {
             return clear
                 .is_some_and(|clear| clear.is_removed_by_expiry() && self.has_prolonged(key, &clear));
         }
-        item.version.is_after_expiry() && self.prolonged_at(key).is_some()
+        let is_own =
+            |expiry: Cow<'_, Item>| expiry.is_written && expiry.version.stamp.region() == self.write.me;
+        item.version.is_after_expiry()
+            && self.write.ledger.record(Address::expiry(key)).is_some_and(is_own)
+            && self.is_time_ahead(key)
     }
 
     /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).

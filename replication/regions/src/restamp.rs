@@ -76,6 +76,11 @@ fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     let mut new = item.clone();
     (new.version.stamp, new.expired) = (renew(item.version.stamp), item.expired.map(&mut *renew));
     (new.origin, new.edited) = (renew(item.origin), item.edited.map(&mut *renew));
+    new.born = renew(item.born);
+    if let Some(unsent) = &mut new.unsent {
+        (unsent.at, unsent.key_time) = (renew(unsent.at), unsent.key_time.map(&mut *renew));
+        unsent.item = with_stamps(&unsent.item, renew);
+    }
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
     let mut renew_all = |totals: &mut Totals| {
         for (region, total) in totals.clone().iter() {

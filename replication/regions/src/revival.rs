@@ -29,6 +29,44 @@ impl Item {
 }
 
 impl Merge<'_> {
+    /// Writes an item again with the increments that `removal` takes. The others stay on top: several regions may write it again, and a
+    /// sum of one would hide those that only another has.
+    pub(crate) fn write_what_is_taken(
+        &mut self,
+        kind: Kind,
+        own: &mut Item,
+        removal: &Item,
+        version: Version,
+    ) {
+        let mut taken = own.as_seen_by(removal);
+        let shown = self.write.shown(kind, &taken);
+        // Increments on top of an earlier removal stay by themselves.
+        if shown.is_some() || !own.version.is_removed() {
+            taken.write(version, shown, self.write.stamp());
+            taken.is_written = taken.value.is_some();
+            taken.join_totals(own);
+            *own = taken;
+        }
+    }
+
+    /// The sum of a counter that all regions have (R25), or its expiry, may arrive below a revival of this region. It would only take
+    /// the increments.
+    pub(crate) fn keep_settled_increments(&mut self, kind: Kind, own: &mut Item, other: &Item) {
+        let cut = self.senders_cut.max(self.write.ledger.cut());
+        // The revival of a clear has the stamp of a cut.
+        let is_settled = other.version.stamp <= cut || own.version.stamp == own.version.stamp.closed();
+        let is_below = other.version <= own.version && is_settled;
+        let is_revived_here = own.version.is_revived() && own.version.reviver == Some(self.write.me);
+        if is_revived_here
+            && is_below
+            && !own.version.is_removed()
+            && !other.is_removed_by_command()
+            && own.as_seen_by(other).added().is_some()
+        {
+            self.write_what_is_taken(kind, own, other, own.version.removed(cut).revived(self.write.me));
+        }
+    }
+
     /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.
     pub(crate) fn undo_revival(&mut self, own: &mut Item, other: &Item) -> bool {
         let is_undone = other.version.is_revived()

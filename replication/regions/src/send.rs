@@ -143,7 +143,8 @@ impl<'a> SentRecords<'a> {
         self.0.iter().map(|(address, _)| address.get().key)
     }
     pub fn items(self) -> impl Iterator<Item = SentItem<'a>> {
-        self.0.iter().filter_map(|(address, item)| {
+        let unsent = self.0.iter().filter_map(|(address, item)| Some((address, &item.unsent.as_ref()?.item)));
+        self.0.iter().map(|(address, item)| (address, item)).chain(unsent).filter_map(|(address, item)| {
             let Address { part: Part::Item(kind), name, .. } = address.get() else { return None };
             Some(SentItem { kind, name, value: item.value.as_deref(), is_counter: item.counter.is_some() })
         })

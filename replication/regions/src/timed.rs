@@ -26,7 +26,7 @@ impl Version {
 }
 
 /// When the value of a version was written. `None`: all regions have it.
-fn value_ms(version: Version) -> Option<i64> {
+pub(crate) fn value_ms(version: Version) -> Option<i64> {
     let time_ms = (version.stamp != Stamp::default()).then(|| version.stamp.time().0)?;
     match version.turns.checked_sub(SETTLED).map(|turns| i64::from(turns / 2)) {
         None => Some(time_ms),
@@ -54,11 +54,11 @@ impl Write<'_> {
     #[doc(hidden)]
     pub fn expire_item(&mut self, key: &[u8], kind: Kind, name: &[u8]) {
         let (address, me, cut) = (Address::item(key, kind, name), self.me, self.ledger.cut());
-        let version = self.ledger.record(address).map(|item| item.version).unwrap_or_default();
+        let Item { version, unsent, .. } = self.ledger.record(address).unwrap_or_default().into_owned();
         self.remove(key, kind, name);
         // It stands right behind the write that has set the time, and not behind the increments since. So any later write wins.
         self.ledger.change(address, |item| {
-            (item.version, item.expired) = (version.removed(cut), item.changes.get(me))
+            (item.version, item.expired, item.unsent) = (version.removed(cut), item.changes.get(me), unsent)
         });
     }
 

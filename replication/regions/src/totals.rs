@@ -47,6 +47,18 @@ impl Totals {
             }
         }
     }
+    /// The increments that `other` has too.
+    pub fn up_to(&self, other: &Totals) -> Totals {
+        let mut earlier = Totals::default();
+        for (region, own) in self.iter() {
+            match other.like(region, own) {
+                Some(other) if (other.first, other.last) >= (own.first, own.last) => earlier.set(region, own),
+                Some(other) if other.first == own.first => earlier.set(region, other),
+                _ => {}
+            }
+        }
+        earlier
+    }
     /// Whether it has an increment that `other` lacks.
     pub fn has_more_than(&self, other: Option<&Totals>) -> bool {
         self.iter()

@@ -4,6 +4,7 @@
 //! Invariant: whatever is decoded can be merged without a panic, and no length that the bytes claim reserves memory.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::expired::Unsent;
 use crate::item::{Counter, Item, Version};
 use crate::lineage::{Lineages, WriterId};
 use crate::ranges::is_range;
@@ -139,6 +140,11 @@ mod has {
     pub const COUNTER: u8 = 1 << 6;
     /// It has an origin, and the totals of its counter name their writers.
     pub const WRITERS: u8 = 1 << 7;
+
+    // In a second number, which stands behind the origin.
+    pub const EDITED: u8 = 1 << 0;
+    pub const BORN: u8 = 1 << 1;
+    pub const UNSENT: u8 = 1 << 2;
 }
 
 /// One number has a batch's region and writer. A release without writers knows no such region, and refuses the batch.
@@ -303,7 +309,12 @@ impl<'a> Out<'a> {
     fn item(&mut self, item: &Item) {
         let Version { stamp, turns, reviver } = item.version;
         let has_changes = item.changes.only() != Some(stamp);
-        let has_writers = item.origin != Stamp::default() || item.edited.is_some() || item.has_writers();
+        let more = bits_of([
+            (has::EDITED, item.edited.is_some()),
+            (has::BORN, item.born != Stamp::default()),
+            (has::UNSENT, item.unsent.is_some()),
+        ]);
+        let has_writers = item.origin != Stamp::default() || more != 0 || item.has_writers();
         let fields = [
             (has::WRITTEN, item.is_written),
             (has::VALUE, item.value.is_some()),
@@ -314,7 +325,7 @@ impl<'a> Out<'a> {
             (has::COUNTER, item.counter.is_some()),
             (has::WRITERS, has_writers),
         ];
-        self.number(fields.iter().filter(|(_, is_there)| *is_there).map(|(bit, _)| bit).sum::<u8>());
+        self.number(bits_of(fields));
         self.stamp(stamp);
         item.value.iter().for_each(|value| self.bytes(value));
         if has_changes {
@@ -331,9 +342,20 @@ impl<'a> Out<'a> {
         }
         if has_writers {
             self.stamp(item.origin);
-            self.number(item.edited.is_some());
+            self.number(more);
             if let Some(edited) = item.edited {
                 self.stamp(edited);
+            }
+            if item.born != Stamp::default() {
+                self.stamp(item.born);
+            }
+            if let Some(unsent) = &item.unsent {
+                self.stamp(unsent.at);
+                self.number(unsent.key_time.is_some());
+                if let Some(key_time) = unsent.key_time {
+                    self.stamp(key_time);
+                }
+                self.item(&unsent.item);
             }
         }
     }
@@ -354,6 +376,10 @@ impl<'a> Out<'a> {
             self.number(total.sum.float.to_bits());
         }
     }
+}
+
+fn bits_of<const N: usize>(fields: [(u8, bool); N]) -> u8 {
+    fields.iter().filter(|(_, is_there)| *is_there).map(|(bit, _)| bit).sum()
 }
 
 #[derive(Clone)]
@@ -442,7 +468,7 @@ impl<'a> In<'a> {
             CLEAR => Address::clear(key, Kind::Collection(number)),
             _ => Address::expiry(key),
         };
-        let item = self.item()?;
+        let item = self.item(matches!(address.part, Part::Item(_)))?;
         require(match address.part {
             Part::Item(Kind::Whole(_)) => true,
             Part::Item(Kind::Collection(_)) => !(item.is_written && item.version.is_removed()),
@@ -454,7 +480,7 @@ impl<'a> In<'a> {
     }
 
     #[inline(always)]
-    fn item(&mut self) -> Result<Item, Damaged> {
+    fn item(&mut self, may_have_unsent: bool) -> Result<Item, Damaged> {
         let (fields, stamp) = (self.number::<u8>()?, self.stamp()?);
         let has = |field: u8| fields & field != 0;
         let mut item =
@@ -474,9 +500,23 @@ impl<'a> In<'a> {
         }
         if has(has::WRITERS) {
             item.origin = self.stamp()?;
-            item.edited = self.flag()?.then(|| self.stamp()).transpose()?;
+            let more = self.number::<u8>()?;
+            require(more & !(has::EDITED | has::BORN | if may_have_unsent { has::UNSENT } else { 0 }) == 0)?;
+            item.edited = (more & has::EDITED != 0).then(|| self.stamp()).transpose()?;
+            if more & has::BORN != 0 {
+                item.born = self.stamp()?;
+            }
+            item.unsent = (more & has::UNSENT != 0).then(|| self.unsent()).transpose()?;
         }
         Ok(item)
+    }
+
+    #[inline(never)]
+    fn unsent(&mut self) -> Result<Box<Unsent>, Damaged> {
+        let (at, key_time) = (self.stamp()?, self.flag()?.then(|| self.stamp()).transpose()?);
+        let item = self.item(false)?;
+        require(item.is_written == item.value.is_some() && !(item.is_written && item.version.is_removed()))?;
+        Ok(Box::new(Unsent { at, key_time, item }))
     }
 
     fn totals(&mut self, has_writers: bool) -> Result<Totals, Damaged> {

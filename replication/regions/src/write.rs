@@ -39,7 +39,10 @@ impl RegionLedger {
             for (address, value) in
                 [(Address::item(key, kind, b""), None), (Address::expiry(key), encode_expiry(at_ms))]
             {
-                self.change(address, |item| item.write(Version::written(stamp), value, stamp));
+                self.change(address, |item| {
+                    item.write(Version::written(stamp), value, stamp);
+                    item.unsent = None;
+                });
             }
         }
     }
@@ -68,7 +71,11 @@ impl Write<'_> {
         let mut item = self.ledger.state(address, self.values);
         let is_patched = self.is_patched(key, kind, &item);
         self.ledger.keep_inherited_total(address, &item, self.me);
-        item.add(amount, self.stamp(), self.ledger.progress.writer());
+        let stamp = self.stamp();
+        if !item.is_live() && matches!(kind, Kind::Collection(_)) && self.ledger.has_writers() {
+            item.born = stamp;
+        }
+        item.add(amount, stamp, self.ledger.progress.writer());
         let shown = self.shown(kind, &item).expect("it has an increment");
         self.values.set(key, kind, name, &shown);
         if is_patched {
@@ -96,8 +103,13 @@ impl Write<'_> {
 
     /// Removes a key whose time has come. A region that has prolonged it meanwhile brings it back (R14).
     pub fn expire(&mut self, key: &[u8]) {
+        self.remove_key(key, Some(self.time_of_expiry(key)));
+    }
+
+    /// The [`Item::expired`] of a key that expires now.
+    pub(crate) fn time_of_expiry(&self, key: &[u8]) -> Stamp {
         let recorded = self.ledger.record(Address::expiry(key)).map(|item| item.version.stamp);
-        self.remove_key(key, Some(recorded.unwrap_or_default().max(self.ledger.cut())));
+        recorded.unwrap_or_default().max(self.ledger.cut())
     }
 
     /// Sets the expiry time of a key that is there: EXPIRE, PERSIST, and SET without KEEPTTL.
@@ -109,12 +121,6 @@ impl Write<'_> {
     /// Before an item is written. A new key removes the expiry time that its region has seen, and so none that another has set (R13).
     pub(crate) fn open(&mut self, key: &[u8], kind: Kind) {
         match self.values.kind(key) {
-            // The time of an evicted collection comes back with it.
-            None if matches!(kind, Kind::Collection(_))
-                && self.ledger.has_evicted_alive(key, kind, self.now) =>
-            {
-                self.recall(key)
-            }
             None => {
                 self.recall(key);
                 let (stamp, cut) = (self.stamp(), self.ledger.cut());
@@ -126,19 +132,24 @@ impl Write<'_> {
 
     /// The keyspace has a new value of an item.
     pub(crate) fn note_write(&mut self, address: Address<'_>) {
-        let stamp = self.stamp();
+        let (stamp, cut) = (self.stamp(), self.ledger.cut());
         let is_whole = matches!(address.part, Part::Item(Kind::Whole(_)));
         self.ledger.change(address, |item| {
             let is_after_expiry = is_whole && (item.is_removed_by_expiry() || item.version.is_after_expiry());
             let version = if is_after_expiry { Version::written_after_expiry } else { Version::written };
             item.write(version(stamp), None, stamp);
+            item.drop_needless_unsent(cut);
         });
     }
 
     fn note_expiry(&mut self, key: &[u8], at_ms: Option<i64>) {
-        let stamp = self.stamp();
+        let (stamp, cut, has_writers) = (self.stamp(), self.ledger.cut(), self.ledger.has_writers());
         self.ledger.change(Address::expiry(key), |item| {
-            item.write(Version::written(stamp), encode_expiry(at_ms), stamp)
+            let made_at = item.key_made_at();
+            item.write(Version::written(stamp), encode_expiry(at_ms), stamp);
+            if has_writers {
+                item.set_key_made_at(made_at, cut);
+            }
         });
     }
 
@@ -181,6 +192,9 @@ impl Write<'_> {
             let edited = is_mark.then(|| item.edited_at());
             item.remove(cut, expired, stamp);
             item.edited = edited;
+            if expired.is_none() {
+                item.unsent = None;
+            }
         });
     }
 

@@ -169,7 +169,10 @@ fn expire_part(
     let (mut removed, mut has_more, mut must_wait) = (0, false, false);
     for (key, what) in &due {
         must_wait = pace.is_some_and(|pace| pace.must_wait(db, key, what));
-        if must_wait || pace.is_some_and(|pace| pace.is_step_full(&keys.effects.feed_notes)) {
+        if must_wait
+            || keys.has_kept_enough()
+            || pace.is_some_and(|pace| pace.is_step_full(&keys.effects.feed_notes))
+        {
             has_more = true;
             break;
         }

@@ -558,6 +558,7 @@ impl<'g> Keys<'g> {
 
     /// Removes a key whose time has come, as a write of its own.
     pub fn expire(&mut self, key: &[u8]) {
+        self.will_expire(key);
         self.unlink(key, Opening::Expired);
         let verb: &[u8] = if self.settings.lazyfree_lazy_expire { b"UNLINK" } else { b"DEL" };
         self.unit.push_expired(self.db, &[verb, key]);
@@ -590,6 +591,7 @@ impl<'g> Keys<'g> {
             return 0;
         }
         self.event(key, notify::HASH, "hexpired");
+        self.will_take_due(key, named.iter().copied());
         let gone = self.update(key, |hash: &mut Hash| take_due(hash, now_ms, named));
         let gone = gone.expect("it is a hash").expect("it is there");
         self.fields_expired(key, &gone);

@@ -16,6 +16,8 @@ pub struct Notes {
     pub(crate) last: At,
     /// Room for a piece.
     pub(crate) piece: Vec<u8>,
+    /// Of the values that ledgers have taken from what has expired.
+    pub(crate) kept_bytes: usize,
 }
 
 pub(crate) struct Noted {

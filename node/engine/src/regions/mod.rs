@@ -11,6 +11,7 @@ pub(crate) mod abroad;
 mod admit;
 pub mod definitions;
 mod evict;
+mod expire;
 mod fill;
 #[doc(hidden)]
 pub mod home;

@@ -34,7 +34,7 @@ impl Keys<'_> {
     /// As [`Keys::record_all`], for a command that has replaced one string and done nothing else. False: it is not such a one.
     #[inline(never)]
     fn record_set(&mut self, regions: &Regions) -> bool {
-        let (Notes { list, bytes: key, last, piece }, kind) =
+        let (Notes { list, bytes: key, last, piece, .. }, kind) =
             (&mut self.effects.notes, kind_of(storage::Kind::Str));
         let [Noted { slot, note: Note::Opened(Opening::Both, before), .. }] = list[..] else { return false };
         if before.kind.is_some_and(|own| own != kind) || self.db != DB || key.len() > KEPT {
@@ -119,6 +119,7 @@ impl Keys<'_> {
             regions.note_memory(slot, &cell);
             cell.has_streams |= has_stream;
         }
+        notes.kept_bytes = 0;
         notes.list.clear();
         notes.list.shrink_to(KEPT);
         for room in [&mut notes.bytes, &mut notes.piece] {

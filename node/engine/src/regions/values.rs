@@ -3,6 +3,7 @@
 use super::DB;
 use super::types::json::Reader;
 use super::types::{Change, Item, graph, kind_of, rule_of, rule_of_kind};
+use crate::Settings;
 use crate::execute::locks::Place;
 use crate::keys::guests::in_memory;
 use crate::settings::notify;
@@ -35,6 +36,8 @@ pub(super) struct Source<'a> {
     /// The last value that was read from there: the items of a collection follow each other.
     pub fetched: RefCell<Option<(Vec<u8>, Option<storage::Fetched>)>>,
     pub reader: RefCell<Reader>,
+    /// Only [`Values::union`] needs them.
+    pub settings: Option<&'a Settings>,
 }
 
 impl<'a> Source<'a> {
@@ -45,7 +48,7 @@ impl<'a> Source<'a> {
         link: Option<u64>,
     ) -> Source<'a> {
         let (unreadable, fetched, reader) = Default::default();
-        Source { keyspace, guard, extras, link, unreadable, fetched, reader }
+        Source { keyspace, guard, extras, link, unreadable, fetched, reader, settings: None }
     }
     fn entry(&self, key: &[u8]) -> Option<Entry<'_>> {
         self.guard.db(DB).get(key, self.keyspace.hash(key))
@@ -96,6 +99,12 @@ impl Values for Source<'_> {
     }
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
         sum(kind, written, added)
+    }
+    fn time_of(&self, kind: Kind, value: &[u8]) -> Option<i64> {
+        rule_of_kind(kind)?.time_of(value)
+    }
+    fn union(&self, kind: Kind, later: &[u8], earlier: &[u8]) -> Option<Vec<u8>> {
+        rule_of_kind(kind)?.union(later, earlier, self.settings?)
     }
     fn names(&self, key: &[u8]) -> Vec<Vec<u8>> {
         self.with_value(key, |entry| rule_of(entry.kind()).names(entry.value(), key, self.extras))

@@ -119,6 +119,9 @@ impl History {
             world.sites[&at].primary.maps.0.values().flat_map(|entry| entry.items.keys().cloned()).collect()
         };
         let (line, before) = (self.line(), members(&self.world));
+        if self.world.fetches_for(at, &line) {
+            return format!("{line} in {at} waits for an evicted key");
+        }
         let lines = self.world.site(at).primary.lines.len();
         self.world.run(at, &line);
         self.removed.extend(before.difference(&members(&self.world)).cloned());
@@ -494,21 +497,6 @@ fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
         }
         history.expect_plain_after_recall();
     }
-}
-
-/// A blocked BLMOVE does not wait for its destination.
-#[test]
-fn a_push_to_an_evicted_list_keeps_its_expiry_time() {
-    let mut world = World::new(2);
-    for line in ["RPUSH a old", "EXPIREAT a 100000"] {
-        world.run(0, line);
-    }
-    world.settle(true);
-    let before = world.agreed().text("a");
-    world.evict(1, "a");
-    world.run(1, "RPUSH a new");
-    world.settle(true);
-    assert_eq!(world.agreed().text("a"), before.replace("old", "old new"));
 }
 
 /// The others write other keys, so that it lapses, or so that it loses something when it starts from its file.

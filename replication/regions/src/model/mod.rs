@@ -1,6 +1,7 @@
 //! Regions with plain maps as values: the rules row by row, and random histories.
 
 mod commands;
+mod expiries;
 mod histories;
 mod maps;
 mod restores;

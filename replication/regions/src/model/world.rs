@@ -179,11 +179,17 @@ impl World {
         let Copy { slot: SlotLedger { ledger, .. }, maps, .. } = &mut self.site(at).primary;
         let due = maps.0.iter().filter(|(_, entry)| entry.expiry_ms.is_some_and(|at| at <= now.0));
         let mut due: Vec<Vec<u8>> = due.map(|(key, _)| key.clone()).collect();
-        due.iter().for_each(|key| ledger.write(maps, region(at), now).expire(key));
+        for key in &due {
+            let mut write = ledger.write(maps, region(at), now);
+            write.keep_unsent(key);
+            write.expire(key);
+        }
         for (key, entry) in maps.0.clone().into_iter().filter(|(_, entry)| entry.kind == HASH) {
             for (name, value) in entry.items {
                 if split_time(&value).1.is_some_and(|at| at <= now.0) {
-                    ledger.write(maps, region(at), now).expire_item(&key, HASH, &name);
+                    let mut write = ledger.write(maps, region(at), now);
+                    write.keep_unsent_item(&key, HASH, &name);
+                    write.expire_item(&key, HASH, &name);
                     due.push(key.clone());
                 }
             }
@@ -224,8 +230,28 @@ impl World {
     /// Whether a write has to wait for a key, which is recalled if it is evicted.
     pub fn waits_for(&mut self, at: u8, key: &str) -> bool {
         self.recall_all(at);
+        self.awaits(at, key)
+    }
+    /// The same for the keys of a line, unless it replaces them. Other keys stay evicted.
+    pub fn fetches_for(&mut self, at: u8, line: &str) -> bool {
+        let keys = match Vec::from_iter(line.split(' '))[..] {
+            ["SET" | "DEL" | "FLUSHALL", ..] => vec![],
+            ["RENAME", source, target] => vec![source, target],
+            ref words => vec![words[1]],
+        };
+        let now = self.now(at);
+        for key in &keys {
+            let Site { primary: Copy { slot, maps, .. }, last_set, .. } = self.site(at);
+            if slot.ledger.has_evicted(key.as_bytes()) {
+                last_set.clear();
+                slot.ledger.write(maps, region(at), now).recall(key.as_bytes());
+            }
+        }
+        keys.iter().any(|key| self.awaits(at, key))
+    }
+    fn awaits(&self, at: u8, key: &str) -> bool {
         let kinds = (0..5).map(Kind::Collection).chain([Kind::Whole(0)]);
-        self.site(at).primary.slot.ledger.awaits_recall(key.as_bytes(), kinds, region(at)).is_some()
+        self.sites[&at].primary.slot.ledger.awaits_recall(key.as_bytes(), kinds, region(at)).is_some()
     }
     pub fn recall_all(&mut self, at: u8) {
         let now = self.now(at);

@@ -181,6 +181,12 @@ impl Hash {
         taken
     }
 
+    /// The fields that [`Hash::take_due`] would remove.
+    #[doc(hidden)]
+    pub fn due_fields(&self, now_ms: i64, max: usize) -> Vec<Vec<u8>> {
+        self.expiring().map_or_else(Vec::new, |e| e.due_fields(now_ms, max))
+    }
+
     /// The hash as it is at a time: what has expired by then is hidden.
     #[inline]
     pub fn live(&self, now_ms: i64) -> Live<'_> {

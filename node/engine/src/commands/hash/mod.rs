@@ -113,6 +113,7 @@ fn set_pairs(cx: &mut Cx) -> Result<usize, Error> {
     }
     let (thresholds, at_ms, mut expired) = (&cx.settings.thresholds, cx.keys.fields_at(), Vec::new());
     let mut were_all = false;
+    cx.keys.will_take_due(key, pairs.iter().step_by(2).copied());
     let created = cx.keys.update_or_new(key, |hash: &mut Hash| {
         if hash.next_expiry().is_some_and(|at| at <= at_ms) {
             let fields: Vec<&[u8]> = pairs.iter().step_by(2).copied().collect();
@@ -145,6 +146,7 @@ fn hsetnx(cx: &mut Cx) -> Result<(), Error> {
     let (key, field, value) = (cx.args[1], cx.args[2], cx.args[3]);
     let (thresholds, at_ms, mut expired) = (&cx.settings.thresholds, cx.keys.fields_at(), Vec::new());
     let mut were_all = false;
+    cx.keys.will_take_due(key, [field].into_iter());
     let is_set = cx.keys.update_or_new(key, |hash: &mut Hash| {
         expired = take_due(hash, at_ms, &[field]);
         were_all = hash.is_empty();

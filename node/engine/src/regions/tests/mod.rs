@@ -3,6 +3,7 @@
 mod clocks;
 mod every_command;
 mod eviction;
+mod expiry;
 mod graphs;
 mod histories;
 mod last_set;

@@ -51,6 +51,7 @@ impl World {
             unreadable,
             fetched,
             reader: Default::default(),
+            settings: None,
         };
         let batch = own.ledger.next_batch(&source, &regions.members(), cursor, RegionSet::default(), 1)?;
         tenure.claim(&own.ledger);

@@ -1,0 +1,239 @@
+//! What expires before all regions have it stays in its record, for a region that has prolonged the key meanwhile (R38).
+//!
+//! That region merges the kept state as if it had arrived in time, and then refuses the expiry (R14). Other regions only pass it on.
+//! A key that a region has made since the expiry is another key, and gets nothing of the expired one.
+
+use crate::address::{Address, OwnedAddress};
+use crate::evicted::removal_of;
+use crate::item::Item;
+use crate::receive::Merge;
+use crate::timed::value_ms;
+use crate::{Kind, Stamp, Values, Write};
+use proto::WallMs;
+
+/// Of the values that are kept of one key. They go to replicas and files in one unit, which may have 3 GiB.
+const KEY_BYTES_MAX: usize = 2 << 30;
+/// Of a value that is kept beside a later one. A batch has no room for two of the longest strings.
+const REPLACED_BYTES_MAX: usize = 64 << 20;
+
+/// Before all stamps, and not the default.
+const LONG_AGO: Stamp = Stamp::from_bits(1);
+
+/// An item as it was before it expired. Only slots with writers keep it.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Unsent {
+    /// Its expiry time, with the region that has removed it. Of a counter that has expired again and again: the first time.
+    pub at: Stamp,
+    /// The [`Item::expired`] of its key's expiry. `None`: the item's own time has come.
+    pub key_time: Option<Stamp>,
+    /// It has its written value.
+    pub item: Item,
+}
+
+impl Unsent {
+    fn is_news(&self, cut: Stamp) -> bool {
+        self.item.changes.greatest() > cut
+    }
+    fn bytes(&self) -> usize {
+        self.item.value.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Merges the revival of a counter. Once that is merged with the removal, it seems to have seen the increments that have expired.
+    fn with(mut self: Box<Unsent>, state: &Item) -> Box<Unsent> {
+        if self.item.counter.is_some() && state.version.is_revived() {
+            self.item.merge(state);
+        }
+        self
+    }
+
+    fn merge(&mut self, other: &Unsent, kind: Kind, values: &dyn Values) {
+        let both = self.item.value.as_ref().zip(other.item.value.as_ref());
+        let union = both.and_then(|(own, other)| values.union(kind, own, other));
+        self.item.merge(&other.item);
+        if union.is_some() {
+            self.item.value = union;
+        }
+        if other.at > self.at {
+            (self.at, self.key_time) = (other.at, other.key_time);
+        }
+    }
+}
+
+impl Item {
+    /// Drops the kept state if all regions have had it, if the item is back with all of it, or if it is too large beside a later value.
+    pub(crate) fn drop_needless_unsent(&mut self, cut: Stamp) {
+        let Some(unsent) = &self.unsent else { return };
+        let is_back = unsent.item.version == self.version && !self.has_seen_more_than(&unsent.item);
+        if !unsent.is_news(cut) || is_back || self.is_written && unsent.bytes() > REPLACED_BYTES_MAX {
+            self.unsent = None;
+        }
+    }
+
+    /// Of an expiry time: when its key was made, if that may be after another region's expiry.
+    pub(crate) fn key_made_at(&self) -> Stamp {
+        if self.born == Stamp::default() && self.version.is_removed() { self.made_at() } else { self.born }
+    }
+    pub(crate) fn set_key_made_at(&mut self, stamp: Stamp, cut: Stamp) {
+        self.born = Stamp::default();
+        if stamp.max(cut) != self.key_made_at().max(cut) {
+            self.born = stamp.max(LONG_AGO);
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Write<'_> {
+    /// Before [`Write::expire`], while the keyspace still has the key. Returns the bytes of the values that it keeps.
+    pub fn keep_unsent(&mut self, key: &[u8]) -> usize {
+        let Some(kind) = self.values.kind(key) else { return 0 };
+        let live = Vec::from_iter(self.ledger.live_items(key, kind).map(|(own, _)| OwnedAddress::new(own)));
+        let (key_time, mut bytes) = (self.time_of_expiry(key), 0);
+        for address in live {
+            if bytes < KEY_BYTES_MAX {
+                bytes += self.keep_state(address.get(), kind, Some(key_time));
+            }
+        }
+        bytes
+    }
+
+    /// The same before [`Write::expire_item`].
+    pub fn keep_unsent_item(&mut self, key: &[u8], kind: Kind, name: &[u8]) -> usize {
+        self.keep_state(Address::item(key, kind, name), kind, None)
+    }
+
+    fn keep_state(&mut self, address: Address<'_>, kind: Kind, key_time: Option<Stamp>) -> usize {
+        let cut = self.ledger.cut();
+        let is_unsettled = self.ledger.record(address).is_some_and(|own| own.changes.greatest() > cut);
+        if !is_unsettled || !self.ledger.has_writers() {
+            return 0;
+        }
+        let mut item = self.ledger.state(address, self.values);
+        item.drop_needless_unsent(cut);
+        let earlier = item.unsent.take();
+        // Ranges have records of their own (R22).
+        if item.version.is_removed() {
+            (item.value, item.is_written) = (None, false);
+        }
+        if !item.is_live() {
+            return 0;
+        }
+        let due_ms = match key_time {
+            Some(_) => self.values.expiry(address.key),
+            None => self.shown(kind, &item).and_then(|value| self.values.time_of(kind, &value)),
+        };
+        let at = Stamp::default().next(self.me, due_ms.map_or(self.now, WallMs));
+        let mut unsent = Box::new(Unsent { at, key_time, item });
+        match earlier {
+            // Increments have made it anew. They add to all that has expired before.
+            Some(mut earlier)
+                if unsent.item.is_removed_by_expiry() || unsent.item.version <= earlier.item.version =>
+            {
+                earlier.item.join_totals(&unsent.item);
+                earlier.item.changes.join(&unsent.item.changes);
+                unsent = earlier;
+            }
+            Some(earlier) => unsent.merge(&earlier, kind, self.values),
+            None => {}
+        }
+        let bytes = unsent.bytes();
+        self.ledger.change(address, |own| own.unsent = Some(unsent));
+        bytes
+    }
+}
+
+impl Merge<'_> {
+    /// Before two states are merged: gives `own` what has expired in `other` if this region has prolonged it. Returns what is to be kept.
+    #[cold]
+    pub(crate) fn take_unsent(
+        &mut self,
+        address: Address<'_>,
+        kind: Kind,
+        own: &mut Item,
+        other: &Item,
+    ) -> Option<Box<Unsent>> {
+        let cut = self.senders_cut.max(self.write.ledger.cut());
+        own.drop_needless_unsent(cut);
+        let kept = own.unsent.take();
+        let sent = other.unsent.as_ref().filter(|unsent| unsent.is_news(cut));
+        let is_removed = other.is_removed_by_command() && !other.is_live();
+        let Some(unsent) = sent.filter(|unsent| !is_removed && self.wants(address.key, kind, own, unsent))
+        else {
+            return match (kept, sent) {
+                (Some(mut kept), Some(sent)) => {
+                    kept.merge(sent, kind, self.write.values);
+                    Some(kept)
+                }
+                (Some(kept), None) => Some(kept.with(other)),
+                (None, sent) => Some(sent?.clone().with(own)),
+            };
+        };
+        *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
+        if own.counter.is_some() {
+            self.keep_sum(kind, own, other);
+        }
+        kept
+    }
+
+    /// Writes the sum of a counter whose increments `other` would take without a removal that this region refuses. That is one with a
+    /// lower version, or the revival in a region that has made the key anew.
+    fn keep_sum(&mut self, kind: Kind, own: &mut Item, other: &Item) {
+        let is_taken = match other.version > own.version {
+            true => other.version.is_revived(),
+            false => !own.version.is_removed() && other.has_seen_more_than(own),
+        };
+        if is_taken {
+            let version = own.version.max(other.version).removed(self.write.ledger.cut());
+            self.write_what_is_taken(kind, own, other, version.revived(self.write.me));
+        }
+    }
+
+    /// Whether this region has prolonged the same key or item that has expired elsewhere.
+    fn wants(&self, key: &[u8], kind: Kind, own: &Item, unsent: &Unsent) -> bool {
+        // Only a record knows which increments this region has had of a counter that has expired before.
+        if unsent.at <= self.write.ledger.cut() && own.changes.of(unsent.at.region()) < unsent.at {
+            return false;
+        }
+        let due = unsent.at.time();
+        let is_replaced = own.is_written
+            && !own.version.is_revived()
+            && value_ms(own.version).is_some_and(|at_ms| at_ms >= due.0);
+        let is_gone = match self.write.values.kind(key) {
+            Some(own) => own != kind,
+            None => {
+                self.write.ledger.record(removal_of(key, kind)).is_some_and(|own| own.is_removed_by_command())
+            }
+        };
+        if is_gone || is_replaced && unsent.item.counter.is_some() {
+            return false;
+        }
+        let Some(known) = unsent.key_time else {
+            let is_retimed = own.version.is_retimed()
+                && own.version.stamp.region() == self.write.me
+                && own.version > unsent.item.version;
+            return own.born.time() < due && (is_retimed || self.is_early(kind, own, &unsent.item));
+        };
+        self.key_made_at(key).time() < due
+            && !self.has_expired_here(key, kind, own)
+            && self.refuses_expiry(key, known, unsent.at.region())
+    }
+
+    /// Whether a counter has expired here too. A sum of this region lacks what has expired, and could win against that of a region which
+    /// still has it. A clear that this region has refused does not count.
+    pub(crate) fn has_expired_here(&self, key: &[u8], kind: Kind, own: &Item) -> bool {
+        let Some(counter) = own.counter.as_ref().filter(|_| own.is_removed_by_expiry()) else { return false };
+        let clear = self.write.ledger.record(Address::clear(key, kind));
+        counter.seen.iter().next().is_some()
+            || clear.is_none_or(|clear| clear.changes.get(self.write.me).is_some())
+            || own.expired < Some(self.key_made_at(key))
+    }
+    /// Whether a removal takes increments of a key that was made anew after `own` had expired, and is by that former time.
+    pub(crate) fn takes_of_new_key(&self, key: &[u8], own: &Item, removal: &Item) -> bool {
+        let made_at = self.key_made_at(key);
+        let is_by_old_time =
+            removal.expired.is_some_and(|known| Some(known) <= own.expired || known == known.closed());
+        is_by_old_time && own.expired < Some(made_at) && own.as_seen_by(removal).newest() >= made_at
+    }
+    fn key_made_at(&self, key: &[u8]) -> Stamp {
+        self.write.ledger.record(Address::expiry(key)).map(|expiry| expiry.key_made_at()).unwrap_or_default()
+    }
+}
