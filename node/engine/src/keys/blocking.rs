@@ -126,6 +126,10 @@ fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt 
         // It takes nothing from others, and may as well come later.
         return Attempt::Retry;
     }
+    // The destination of a BLMOVE may have been evicted in this region meanwhile.
+    if keys.may_lack_keys() && keys.recall_for(waiter.spec, &args, false).is_some() {
+        return Attempt::Retry;
+    }
     if !waiter.begin_serving() {
         return Attempt::Nothing;
     }

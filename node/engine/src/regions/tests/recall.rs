@@ -295,3 +295,19 @@ fn a_transaction_does_not_replace_a_watched_key_that_it_has_read_as_missing() {
     assert_eq!(lines.map(|line| world.run(1, line))[1], "$1\r\n1\r\n");
     assert_eq!(write(&mut world, "EXEC"), "*1\r\n+OK\r\n");
 }
+
+#[test]
+fn a_blocked_move_fetches_a_destination_that_was_evicted_while_it_waited() {
+    let mut world = World::new(2);
+    for line in ["RPUSH {k}to old", "EXPIRE {k}to 900"] {
+        world.run(0, line);
+    }
+    world.settle("before");
+    let line = "BLMOVE {k}from {k}to LEFT RIGHT 0";
+    assert_eq!(world.runner(1).run_as(&mut Session::new(7), line), "blocked");
+    evict_all(&mut world);
+    assert_eq!(world.run(1, "EXISTS {k}to"), ":0\r\n");
+    world.run(1, "RPUSH {k}from new");
+    assert_eq!(*world.runner(1).letters.0.lock().unwrap(), [(7, "retry".to_string())]);
+    assert_eq!(world.run(1, "LLEN {k}from"), ":1\r\n");
+}
