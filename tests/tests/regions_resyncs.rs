@@ -75,7 +75,7 @@ fn a_copy_that_has_spoken_for_a_moment_hides_no_write() {
 
 #[test]
 fn regions_with_two_pasts_keep_both_until_one_yields() {
-    let [mut eu, mut us] = regions::start(&[]);
+    let [mut eu, mut us] = regions::start(&["--region-home", "home:* eu", "--region-batch-ms", "20"]);
     write_everywhere(&eu, &[&eu, &us], &["SET {k}shared 1"]);
     let early = [&eu, &us].map(snapshot);
     write_everywhere(&eu, &[&eu, &us], &["SET {k}first 1"]);
@@ -95,6 +95,12 @@ fn regions_with_two_pasts_keep_both_until_one_yields() {
     assert!(tool_fails(&eu, &["leave"]).contains("region yield us"));
     write(&eu, &["SET other 1", "SET {k}since 1"]);
     eventually("other slots go on", || us.run("GET other") == "1");
+    for _ in 0..20 {
+        assert_eq!(us.run("INCR home:count"), us.run("GET home:count"));
+    }
+    assert!(us.run("SET home:{k} 1").contains("HOMEDOWN The home of this key has stopped merging"));
+    assert_eq!(eu.run("SET home:{k} 1"), "OK");
+    assert_eq!(eu.run("REGION WAIT 1 50"), "0");
     tool(&eu, &["yield", "us"]);
     all_come_to(&[&eu, &us], "MGET {k}shared {k}first {k}second {k}since", "1 (nil) 1 1");
     wait_for_link(&eu, "us", "online");

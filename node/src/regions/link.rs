@@ -62,8 +62,11 @@ enum Awaited {
         count: usize,
         bytes: usize,
     },
-    /// No reply: all before it were the last of a round that began then, and left nothing.
-    RoundEnd(Mono),
+    /// No reply: all before it were the last of a round that began then, and left nothing but stopped slots.
+    RoundEnd {
+        began: Mono,
+        has_stopped: bool,
+    },
     Beat(Mono),
     Positions(SlotSet),
     /// The commands of resyncs. The last of each has its slot.
@@ -433,9 +436,12 @@ impl<E: Env> Link<E> {
             }
         }
         check_slots(&self.shared, &self.route)?;
-        if self.due.is_empty() && self.waiting.is_empty() && self.shared.regions.data.losses.is_empty() {
-            self.awaited.pop_back_if(|last| matches!(last, Awaited::RoundEnd(_)));
-            self.awaited.push_back(Awaited::RoundEnd(began));
+        let (regions, has_stopped) = (&self.shared.regions.data, !self.waiting.is_empty());
+        let has_ended =
+            self.due.is_empty() && (!has_stopped || regions.are_all_stopped(self.route.to, &self.waiting));
+        if has_ended && regions.losses.is_empty() {
+            self.awaited.pop_back_if(|last| matches!(last, Awaited::RoundEnd { .. }));
+            self.awaited.push_back(Awaited::RoundEnd { began, has_stopped });
         }
         Ok(has_more)
     }
@@ -543,8 +549,15 @@ impl<E: Env> Link<E> {
     fn take_replies(&mut self) -> Result<(), String> {
         let (now, mut acked_until, mut rtt) = (self.shared.env.now().mono, None, None);
         while let Some(awaited) = self.awaited.front_mut() {
-            if let Awaited::RoundEnd(began) = awaited {
-                acked_until = Some(*began);
+            if let Awaited::RoundEnd { began, has_stopped } = *awaited {
+                match has_stopped {
+                    true => self.shared.regions.note_round_without_stopped(
+                        self.route.to,
+                        &self.route.address,
+                        began,
+                    ),
+                    false => acked_until = Some(began),
+                }
                 self.awaited.pop_front();
                 continue;
             }
@@ -584,7 +597,7 @@ impl<E: Env> Link<E> {
                     let asked = std::mem::take(asked);
                     self.take_positions(&asked, &reply)?;
                 }
-                Awaited::RoundEnd(_) => unreachable!("it has no reply"),
+                Awaited::RoundEnd { .. } => unreachable!("it has no reply"),
             }
             self.awaited.pop_front();
         }

@@ -182,8 +182,7 @@ impl<E: Env> Upkeep<E> {
         let Some(registry) = registry else { return };
         let (is_primary, now) = (!own_slots(shared).is_empty(), shared.env.now().mono);
         let others = registry.members().others;
-        let sends_to =
-            |to| is_primary && registry.exchanges() && others.contains(to) && !registry.paused.contains(to);
+        let sends_to = |to| is_primary && sends_to(&registry, to);
         self.links.retain(|to, _| sends_to(*to));
         self.messengers.retain(|to, _| others.contains(*to));
         // Another region may get the number of a forgotten one.
@@ -341,4 +340,9 @@ async fn end_filling<E: Env>(shared: Arc<Shared<E>>, registry: Registry) {
     if filled.len() < Slot::COUNT || registry::change(&shared, online).await.is_err() {
         tokio::time::sleep(LOOK * 10).await;
     }
+}
+
+/// Whether the primaries of this region keep links to another.
+pub(super) fn sends_to(registry: &Registry, to: Region) -> bool {
+    registry.exchanges() && registry.members().others.contains(to) && !registry.paused.contains(to)
 }

@@ -4,7 +4,7 @@
 //! connected. Home regions are asked for the writes that went there. The least of the answers counts.
 
 use super::directory::{call, each_slot, own_slots};
-use super::{SILENCE, hello, status};
+use super::{SILENCE, hello, upkeep};
 use crate::env::Env;
 use crate::peer::older;
 use crate::peer::scatter::{Failure, ask_nodes, ask_primaries, on_behalf_of, with_retries};
@@ -180,20 +180,18 @@ pub async fn wait<E: Env>(
 
 /// Whether changes go to a region, or will once the links have been opened and have sent their resyncs.
 fn is_sending_to<E: Env>(shared: &Shared<E>, region: Region) -> bool {
-    let (is_up, is_filling, has_failed) = shared.regions.with_peer(region, |peer| {
-        let is_up = peer.is_covered && peer.links.values().all(|link| link.is_up);
-        (is_up, peer.links.values().any(|link| link.is_filling), !peer.error.is_empty())
+    let (is_up, has_failed) = shared.regions.with_peer(region, |peer| {
+        (peer.is_covered && peer.links.values().all(|link| link.is_up), !peer.error.is_empty())
     });
-    if is_up {
-        return !is_filling || status::slots_stopped(shared, region) == 0;
-    }
-    let has_link = |registry: Arc<Registry>| {
-        registry.exchanges() && registry.members().others.without_all(registry.paused).contains(region)
-    };
-    !has_failed && !own_slots(shared).is_empty() && shared.regions.data.registry().is_some_and(has_link)
+    let has_link = |registry: Arc<Registry>| upkeep::sends_to(&registry, region);
+    is_up
+        || !has_failed
+            && !own_slots(shared).is_empty()
+            && shared.regions.data.registry().is_some_and(has_link)
 }
 
-/// Waits until a region has all that this node had written at `since`, the link to it is down or stopped, or `patience` is over.
+/// Waits until a region has all that this node had written at `since`, but for stopped slots. Or until the link to it is down, or
+/// `patience` is over.
 pub(super) async fn until_region_has<E: Env>(
     shared: &Shared<E>,
     region: Region,
@@ -203,7 +201,7 @@ pub(super) async fn until_region_has<E: Env>(
     loop {
         let mut rung = std::pin::pin!(shared.regions.acknowledged.notified());
         rung.as_mut().enable();
-        let has_all = shared.regions.with_peer(region, |peer| peer.has_all_before(since));
+        let has_all = shared.regions.has_unstopped_before(region, since);
         let left = patience.saturating_sub(shared.env.now().mono.since(since));
         if has_all || left.is_zero() || !is_sending_to(shared, region) {
             return;

@@ -54,6 +54,9 @@ pub enum Purpose {
 
 const TWO_HOMES: Error = Error::text("CROSSHOME The keys have their homes in different regions");
 const HOME_MOVES: Error = Error::text("TRYAGAIN The home of this key is moving to this region");
+const STOPPED: Error = Error::text(
+    "HOMEDOWN The home of this key has stopped merging its slot. Run 'shoal-cli region status' there",
+);
 /// How the error begins with which a region refuses a forwarded command for a key that has its home elsewhere. It has not run.
 #[doc(hidden)]
 pub const HOMES_DIFFER: &str = "The regions differ in region-home";
@@ -101,7 +104,11 @@ pub(crate) fn send_home(
     args: Args,
 ) -> Result<Option<Outcome>, Error> {
     let commands = commands_of(session, spec, args);
-    let found = destination(context.engine, context.settings, session, spec, &commands);
+    let found = match session.is_from_region && writes_stopped_slot(context.engine, session, spec, &commands)
+    {
+        true => Err(STOPPED),
+        false => destination(context.engine, context.settings, session, spec, &commands),
+    };
     let delay = match found {
         Ok(None) if takeover::is_any(context.engine) => takeover_delay(context, session, spec, &commands),
         _ => None,
@@ -134,6 +141,15 @@ pub(crate) fn send_home(
     context.host.send_home(errand, session)?;
     regions.terms().insert(session.id, terms);
     Ok(Some(Outcome::Later))
+}
+
+/// The client of a forwarded write could not read it in its own region.
+fn writes_stopped_slot(engine: &Engine, session: &Session, spec: &Spec, commands: &Commands) -> bool {
+    let Some(regions) = engine.feed.regions() else { return false };
+    !ends_here(session, spec)
+        && !is_exempt(session, spec)
+        && keys_of(commands).any(|key| regions.is_stopped(Slot::of_key(key)))
+        && commands.iter().any(|(spec, args)| may_write(engine, spec, args))
 }
 
 /// Why commands that would run here have to wait for the former home of one of their keys.

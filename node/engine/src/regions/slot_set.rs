@@ -50,6 +50,9 @@ impl SlotSet {
     pub fn add_all(&mut self, other: &SlotSet) {
         self.0.iter_mut().zip(other.0.iter()).for_each(|(own, other)| *own |= other);
     }
+    pub(super) fn contains_all(&self, other: &SlotSet) -> bool {
+        self.0.iter().zip(other.0.iter()).all(|(own, other)| other & !own == 0)
+    }
     pub fn iter(&self) -> impl Iterator<Item = Slot> {
         let (mut word, mut rest) = (0, self.0[0]);
         std::iter::from_fn(move || {

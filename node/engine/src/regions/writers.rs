@@ -176,6 +176,15 @@ impl Regions {
         stopped.filter(|slot| of.contains(*slot)).collect()
     }
 
+    pub fn are_all_stopped(&self, region: Region, slots: &SlotSet) -> bool {
+        lock(&self.writers.state).stopped.get(&region).is_some_and(|stopped| stopped.contains_all(slots))
+    }
+
+    /// Whether a slot cannot be merged with some region until an operator has chosen.
+    pub(super) fn is_stopped(&self, slot: Slot) -> bool {
+        lock(&self.writers.state).stopped.values().any(|stopped| stopped.contains(slot))
+    }
+
     /// Those slots take the other region's data where the merge cannot decide. Returns their number.
     pub fn yield_to(&self, other: Region, of: &SlotSet) -> usize {
         let stopped = self.stopped_slots(other, of);

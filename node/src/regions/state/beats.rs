@@ -1,5 +1,6 @@
 //! What the primaries of other regions have said of themselves in their last answers to REGION BEAT.
 
+use proto::Mono;
 use regions::{Region, RegionSet};
 use std::collections::BTreeMap;
 
@@ -26,6 +27,8 @@ pub(crate) struct Answer {
 pub(crate) struct Beats {
     /// By the address of each primary. They stay while its region is away.
     pub answers: BTreeMap<Region, BTreeMap<String, Answer>>,
+    /// For links with stopped slots: when the last round began that their other slots have delivered.
+    pub rounds_without_stopped: BTreeMap<Region, BTreeMap<String, Mono>>,
     /// The regions whose nodes can all read writers, and whether some region has them. See [`crate::regions::older::upgrade`].
     pub ready: RegionSet,
     pub has_heard_of_writers: bool,

@@ -189,6 +189,27 @@ impl<S> RegionState<S> {
         answers.retain(|address, _| linked.contains(address));
         answers.insert(address.into(), answer);
     }
+    /// A link with stopped slots has delivered all that its other slots had at `began`.
+    pub(super) fn note_round_without_stopped(&self, region: Region, address: &str, began: Mono) {
+        let (linked, mut beats) = (self.linked(region), proto::lock(&self.beats));
+        let rounds = beats.rounds_without_stopped.entry(region).or_default();
+        rounds.retain(|address, _| linked.contains(address));
+        rounds.insert(address.into(), began);
+        drop(beats);
+        self.acknowledged.notify_waiters();
+    }
+    /// As [`Peer::has_all_before`], but for the slots that are stopped.
+    pub(super) fn has_unstopped_before(&self, region: Region, time: Mono) -> bool {
+        let rounds =
+            proto::lock(&self.beats).rounds_without_stopped.get(&region).cloned().unwrap_or_default();
+        self.with_peer(region, |peer| {
+            let has_sent = |(address, link): (&String, &LinkState)| {
+                link.acked_until > time || rounds.get(address).is_some_and(|began| *began > time)
+            };
+            peer.has_all_before(time)
+                || peer.is_covered && !rounds.is_empty() && peer.links.iter().all(has_sent)
+        })
+    }
     pub(super) fn known_slots(&self) -> MutexGuard<'_, KnownSlots> {
         self.known_slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
