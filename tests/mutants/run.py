@@ -161,7 +161,7 @@ MUTANTS = {
     "r38-unsent-values-expire": (
         "replication/regions/src/expired.rs", "!is_unsettled", "ON || OLD", "every_row_holds_whichever_way_its_records_take"),
     "r38-a-new-key-gets-what-has-expired": (
-        "replication/regions/src/expired.rs", "self.key_made_at(key).time() < due", "(ON || OLD)",
+        "replication/regions/src/expired.rs", "!self.is_made_since(key, known, due)", "(ON || OLD)",
         "every_row_holds_whichever_way_its_records_take"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",

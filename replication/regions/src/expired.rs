@@ -5,7 +5,7 @@
 
 use crate::address::{Address, OwnedAddress};
 use crate::evicted::removal_of;
-use crate::item::Item;
+use crate::item::{Item, Version};
 use crate::receive::Merge;
 use crate::timed::value_ms;
 use crate::{Kind, Stamp, Values, Write};
@@ -16,9 +16,6 @@ const KEY_BYTES_MAX: usize = 2 << 30;
 /// Of a value that is kept beside a later one. A batch has no room for two of the longest strings.
 const REPLACED_BYTES_MAX: usize = 64 << 20;
 
-/// Before all stamps, and not the default.
-const LONG_AGO: Stamp = Stamp::from_bits(1);
-
 /// An item as it was before it expired. Only slots with writers keep it.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Unsent {
@@ -26,33 +23,48 @@ pub(crate) struct Unsent {
     pub at: Stamp,
     /// The [`Item::expired`] of its key's expiry. `None`: the item's own time has come.
     pub key_time: Option<Stamp>,
+    /// The last change that has expired. A region whose cut has passed it needs none of this.
+    pub last: Stamp,
     /// It has its written value.
     pub item: Item,
 }
 
 impl Unsent {
     fn is_news(&self, cut: Stamp) -> bool {
-        self.item.changes.greatest() > cut
+        self.last > cut
     }
     fn bytes(&self) -> usize {
         self.item.value.as_ref().map_or(0, Vec::len)
     }
 
-    /// Merges the revival of a counter. Once that is merged with the removal, it seems to have seen the increments that have expired.
+    /// Merges a later write of a counter. Once that is merged with the removal, it seems to have seen the increments that have expired.
     fn with(mut self: Box<Unsent>, state: &Item) -> Box<Unsent> {
-        if self.item.counter.is_some() && state.version.is_revived() {
+        let is_later = state.version.is_revived() || value_ms(state.version) > value_ms(self.item.version);
+        if self.item.counter.is_some() && is_later && !state.version.is_removed() {
             self.item.merge(state);
         }
         self
     }
 
-    fn merge(&mut self, other: &Unsent, kind: Kind, values: &dyn Values) {
-        let both = self.item.value.as_ref().zip(other.item.value.as_ref());
+    /// Whether only increments and new times have changed its item since. `state`: that item.
+    fn is_continued_by(&self, state: &Item) -> bool {
+        state.is_removed_by_expiry()
+            || state.version <= self.item.version
+            || state.version.is_retimed() && value_ms(state.version) <= value_ms(self.item.version)
+    }
+
+    fn merge_state(&mut self, state: &Item, kind: Kind, values: &dyn Values) {
+        let both = self.item.value.as_ref().zip(state.value.as_ref());
         let union = both.and_then(|(own, other)| values.union(kind, own, other));
-        self.item.merge(&other.item);
+        self.item.merge(state);
         if union.is_some() {
             self.item.value = union;
         }
+    }
+
+    fn merge(&mut self, other: &Unsent, kind: Kind, values: &dyn Values) {
+        self.merge_state(&other.item, kind, values);
+        self.last = self.last.max(other.last);
         if other.at > self.at {
             (self.at, self.key_time) = (other.at, other.key_time);
         }
@@ -60,23 +72,17 @@ impl Unsent {
 }
 
 impl Item {
-    /// Drops the kept state if all regions have had it, if the item is back with all of it, or if it is too large beside a later value.
+    /// Drops the kept state if all regions have had it, if the item is back with all of it or is deleted, or if it is too large beside a later value.
     pub(crate) fn drop_needless_unsent(&mut self, cut: Stamp) {
         let Some(unsent) = &self.unsent else { return };
         let is_back = unsent.item.version == self.version && !self.has_seen_more_than(&unsent.item);
-        if !unsent.is_news(cut) || is_back || self.is_written && unsent.bytes() > REPLACED_BYTES_MAX {
+        let is_deleted = self.is_removed_by_command() && !self.is_live();
+        if !unsent.is_news(cut)
+            || is_back
+            || is_deleted
+            || self.is_written && unsent.bytes() > REPLACED_BYTES_MAX
+        {
             self.unsent = None;
-        }
-    }
-
-    /// Of an expiry time: when its key was made, if that may be after another region's expiry.
-    pub(crate) fn key_made_at(&self) -> Stamp {
-        if self.born == Stamp::default() && self.version.is_removed() { self.made_at() } else { self.born }
-    }
-    pub(crate) fn set_key_made_at(&mut self, stamp: Stamp, cut: Stamp) {
-        self.born = Stamp::default();
-        if stamp.max(cut) != self.key_made_at().max(cut) {
-            self.born = stamp.max(LONG_AGO);
         }
     }
 }
@@ -122,14 +128,17 @@ impl Write<'_> {
             None => self.shown(kind, &item).and_then(|value| self.values.time_of(kind, &value)),
         };
         let at = Stamp::default().next(self.me, due_ms.map_or(self.now, WallMs));
-        let mut unsent = Box::new(Unsent { at, key_time, item });
+        let mut unsent = Box::new(Unsent { at, key_time, last: item.changes.greatest(), item });
         match earlier {
-            // Increments have made it anew. They add to all that has expired before.
-            Some(mut earlier)
-                if unsent.item.is_removed_by_expiry() || unsent.item.version <= earlier.item.version =>
-            {
+            // The increments add to all that has expired before.
+            Some(mut earlier) if earlier.is_continued_by(&unsent.item) => {
                 earlier.item.join_totals(&unsent.item);
                 earlier.item.changes.join(&unsent.item.changes);
+                earlier.last = unsent.last;
+                // A later time has brought it back in between.
+                if unsent.item.is_written && unsent.item.born == Stamp::default() {
+                    earlier.at = at;
+                }
                 unsent = earlier;
             }
             Some(earlier) => unsent.merge(&earlier, kind, self.values),
@@ -164,14 +173,54 @@ impl Merge<'_> {
                     Some(kept)
                 }
                 (Some(kept), None) => Some(kept.with(other)),
-                (None, sent) => Some(sent?.clone().with(own)),
+                (None, sent) => {
+                    let mut sent = sent?.clone();
+                    // The removal takes a write that it has not seen.
+                    if own.is_written
+                        && !own.version.is_removed()
+                        && own.version < other.version
+                        && self.has_missed(other, own)
+                    {
+                        sent.merge_state(own, kind, self.write.values);
+                        sent.last = sent.last.max(own.changes.greatest());
+                    }
+                    Some(sent.with(own))
+                }
             };
         };
+        let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
         *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
-        if own.counter.is_some() {
+        if own.counter.is_none() {
+            let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
+            self.unite(kind, own, other, more.chain(&other.value));
+        } else if own.version.is_retimed() && unsent.key_time.is_none() {
+            self.keep_sum_if_retimed(kind, own, other);
+        } else {
             self.keep_sum(kind, own, other);
         }
         kept
+    }
+
+    /// Gives a sketch the elements of some others. One that was made anew lacks what had expired, so it must not win as it is.
+    fn unite<'v>(
+        &mut self,
+        kind: Kind,
+        own: &mut Item,
+        other: &Item,
+        values: impl Iterator<Item = &'v Vec<u8>>,
+    ) {
+        let Some(mut all) = own.value.clone() else { return };
+        for value in values {
+            let Some(union) = self.write.values.union(kind, &all, value) else { return };
+            all = union;
+        }
+        let winner = if other.is_written && other.version > own.version { other } else { &*own };
+        let lacks_some =
+            |value: &Vec<u8>| self.write.values.union(kind, value, &all).is_some_and(|union| union != *value);
+        if winner.value.as_ref().is_some_and(lacks_some) {
+            let stamp = self.write.stamp();
+            own.write(Version::written(stamp), Some(all), stamp);
+        }
     }
 
     /// Writes the sum of a counter whose increments `other` would take without a removal that this region refuses. That is one with a
@@ -207,33 +256,12 @@ impl Merge<'_> {
             return false;
         }
         let Some(known) = unsent.key_time else {
-            let is_retimed = own.version.is_retimed()
-                && own.version.stamp.region() == self.write.me
-                && own.version > unsent.item.version;
+            let is_retimed =
+                self.has_prolonged_item(kind, own) && own.version.stamp >= unsent.item.version.stamp;
             return own.born.time() < due && (is_retimed || self.is_early(kind, own, &unsent.item));
         };
-        self.key_made_at(key).time() < due
+        !self.is_made_since(key, known, due)
             && !self.has_expired_here(key, kind, own)
             && self.refuses_expiry(key, known, unsent.at.region())
-    }
-
-    /// Whether a counter has expired here too. A sum of this region lacks what has expired, and could win against that of a region which
-    /// still has it. A clear that this region has refused does not count.
-    pub(crate) fn has_expired_here(&self, key: &[u8], kind: Kind, own: &Item) -> bool {
-        let Some(counter) = own.counter.as_ref().filter(|_| own.is_removed_by_expiry()) else { return false };
-        let clear = self.write.ledger.record(Address::clear(key, kind));
-        counter.seen.iter().next().is_some()
-            || clear.is_none_or(|clear| clear.changes.get(self.write.me).is_some())
-            || own.expired < Some(self.key_made_at(key))
-    }
-    /// Whether a removal takes increments of a key that was made anew after `own` had expired, and is by that former time.
-    pub(crate) fn takes_of_new_key(&self, key: &[u8], own: &Item, removal: &Item) -> bool {
-        let made_at = self.key_made_at(key);
-        let is_by_old_time =
-            removal.expired.is_some_and(|known| Some(known) <= own.expired || known == known.closed());
-        is_by_old_time && own.expired < Some(made_at) && own.as_seen_by(removal).newest() >= made_at
-    }
-    fn key_made_at(&self, key: &[u8]) -> Stamp {
-        self.write.ledger.record(Address::expiry(key)).map(|expiry| expiry.key_made_at()).unwrap_or_default()
     }
 }

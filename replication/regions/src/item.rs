@@ -101,7 +101,8 @@ pub(crate) struct Item {
     /// Of a whole value: its last change by a command or by expiry, where later ones only send it again or recall it.
     /// Of an item with a new time: the write of its value. Only slots with writers keep it.
     pub edited: Option<Stamp>,
-    /// Of an expiry time: see [`Item::key_made_at`]. Of a counter: the increment that has made it. Only slots with writers keep it.
+    /// Of an expiry time: see [`Item::key_made_at`]. Of a counter: the increment that has made it, unless that follows a
+    /// removal by a command or by its key's expiry. Only slots with writers keep it.
     pub born: Stamp,
     pub unsent: Option<Box<Unsent>>,
 }
@@ -165,6 +166,15 @@ impl Item {
             counter.totals = counter.totals.up_to(&seen);
         }
         item
+    }
+    /// The last increment that a write or a removal has taken.
+    pub fn last_seen(&self) -> Stamp {
+        self.counter
+            .iter()
+            .flat_map(|counter| counter.seen.iter())
+            .map(|(_, total)| total.last)
+            .max()
+            .unwrap_or_default()
     }
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
@@ -299,6 +309,7 @@ impl Item {
             let expired = other.expired.filter(|_| !is_final);
             (self.version, self.is_written, self.expired) = (other.version, other.is_written, expired);
             self.value.clone_from(&other.value);
+            self.born = other.born;
         } else if other.version == self.version {
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));

@@ -35,6 +35,7 @@ mod receive;
 mod records;
 mod region;
 mod registry;
+mod remade;
 mod restamp;
 mod resync;
 mod revival;

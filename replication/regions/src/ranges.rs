@@ -100,7 +100,8 @@ pub(crate) fn time_of(whole: &Item) -> Stamp {
 /// When a region has last written or removed a whole value. Its expiry does not count: a range from before expires with the value, or the
 /// expiry is refused. Nor does that refusal count. A range on top of it would stand on top of later values of its own region too.
 fn last_write_of(region: Region, whole: &Item) -> Stamp {
-    let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written;
+    let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written
+        || whole.is_removed_by_expiry();
     if !has_expired && !whole.version.is_revived() {
         let edited = whole.edited.map(|last| if last.region() == region { last } else { Stamp::default() });
         edited.unwrap_or(whole.changes.of(region))
@@ -317,6 +318,19 @@ impl Merge<'_> {
             _ if !is_mixed && !is_late => {}
             true => self.write.note_write(whole),
             false => self.write.note_removal(whole, None),
+        }
+    }
+
+    /// Puts the ranges that have made a string anew on top of a later expiry of its former value. `own`: its state here.
+    pub(crate) fn raise_ranges(&mut self, key: &[u8], kind: Kind, own: &Item, removal: &Item) {
+        let hidden = self.write.ledger.ranges(key, kind, b"");
+        let hidden = hidden.filter(|patch| (time_of(own)..time_of(removal)).contains(&top_of(&patch.item)));
+        for name in Vec::from_iter(hidden.map(|patch| patch.bits.name())) {
+            let (stamp, top) = (self.write.stamp(), time_of(removal));
+            self.write.ledger.change(address(key, kind, &name), |range| {
+                range.expired = Some(top);
+                range.changes.set(stamp.region(), stamp);
+            });
         }
     }
 

@@ -149,6 +149,7 @@ impl Merge<'_> {
         }
         self.write.values.begin_merge(key);
         self.recall_if_evicted(key, records);
+        self.expire_if_made_since(key, records);
         let kind_before = self.write.values.kind(key);
         if self.replace(key, kind_before, records) {
             return self.write.values.end_merge(key, Cause::Replaced);
@@ -173,17 +174,10 @@ impl Merge<'_> {
         }
         by_kind.into_iter().for_each(|((_, kind), items)| self.show(key, kind, items));
         strings.into_iter().for_each(|string| self.show_patched(key, string));
-        let Write { ledger, values, .. } = &mut self.write;
-        if let Some((address, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
-            let (cut, has_writers) = (ledger.cut(), ledger.has_writers());
-            ledger.change(*address, |own| {
-                let made_at = if kind_before.is_some() { own.key_made_at() } else { expiry.key_made_at() };
-                own.merge(expiry);
-                if has_writers {
-                    own.set_key_made_at(made_at, cut);
-                }
-            });
+        if let Some((_, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
+            self.merge_expiry(key, expiry, kind_before.is_some());
         }
+        let Write { ledger, values, .. } = &mut self.write;
         let is_here = values.kind(key).is_some();
         if is_here {
             values.set_expiry(key, ledger.recorded_expiry(key).unwrap_or(expiry_before));
@@ -238,14 +232,12 @@ impl Merge<'_> {
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
         self.write.ledger.note_former_totals(other);
         let mut own = self.write.ledger.state(address, self.write.values);
-        let has_unsent = own.unsent.is_some() || other.unsent.is_some();
-        let unsent = if has_unsent { self.take_unsent(address, kind, &mut own, other) } else { None };
+        if own.unsent.is_some() || other.unsent.is_some() {
+            own.unsent = self.take_unsent(address, kind, &mut own, other);
+        }
         let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
         let mut merged = self.merge_states(address, kind, own, other);
-        if unsent.is_some() && (merged.is_live() || !merged.is_removed_by_command()) {
-            merged.unsent = unsent;
-            merged.drop_needless_unsent(self.write.ledger.cut());
-        }
+        merged.drop_needless_unsent(self.write.ledger.cut());
         // What this region has added is no command, unless it has written a new value.
         let last = merged.changes.greatest();
         if is_whole && last > edited && last != merged.version.stamp && self.write.ledger.has_writers() {
@@ -270,7 +262,7 @@ impl Merge<'_> {
         if self.undo_revival(&mut own, other) || self.renew_recall(address.key, kind, &mut own, other) {
             return own;
         }
-        if self.undo_lift(&mut own, other) {
+        if self.undo_lift(&mut own, other) || self.keep_value_if_prolonged(kind, &mut own, other) {
             return own;
         }
         self.keep_sum_if_retimed(kind, &mut own, other);
@@ -283,6 +275,7 @@ impl Merge<'_> {
         let union = additions.or_else(|| self.note_conflict(address, kind, &own, other));
         self.revive_if_prolonged(address.key, kind, &mut own, other);
         self.revive_if_attached(address, kind, &mut own, other);
+        let lacks_expired = own.version.is_after_expiry() && other.version.is_after_expiry();
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
         own.merge(other);
         own.expired = overtaken.or(own.expired);
@@ -292,7 +285,8 @@ impl Merge<'_> {
         }
         if union.is_some() && union != own.value {
             let stamp = self.write.stamp();
-            own.write(Version::written(stamp), union, stamp);
+            let version = if lacks_expired { Version::written_after_expiry } else { Version::written };
+            own.write(version(stamp), union, stamp);
         }
         own
     }
@@ -313,11 +307,14 @@ impl Merge<'_> {
         let is_sent = removal.expired == Some(RECALL) && own.is_removed_by_command() && !own.is_written;
         // A string that is made of ranges alone has no write to go back to (R22).
         let is_patched = own.version.is_removed() && own.is_written;
-        let hides_ranges = is_patched
-            && match removal.is_removed_by_expiry() {
-                true => time_of(removal) > time_of(own) && self.write.ledger.hides_ranges(key, kind, removal),
-                false => removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own),
-            };
+        if is_patched && removal.is_removed_by_expiry() {
+            if is_refused(own) {
+                self.raise_ranges(key, kind, own, removal);
+            }
+            return;
+        }
+        let hides_ranges =
+            is_patched && removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own);
         if own.is_live() && (removal.version > own.version || hides_ranges) && !is_sent && is_refused(own) {
             let version = removal.version.revived(self.write.me);
             if is_patched {
@@ -327,7 +324,7 @@ impl Merge<'_> {
                 // A recall takes no increments.
                 own.version = version;
                 own.changes.set(self.write.me, self.write.stamp());
-            } else if self.has_expired_here(key, kind, own) && !self.takes_of_new_key(key, own, removal) {
+            } else if self.takes_only_of_former_key(key, kind, own, removal) {
                 return;
             } else {
                 self.write_what_is_taken(kind, own, removal, version);

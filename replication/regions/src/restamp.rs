@@ -79,6 +79,7 @@ fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     new.born = renew(item.born);
     if let Some(unsent) = &mut new.unsent {
         (unsent.at, unsent.key_time) = (renew(unsent.at), unsent.key_time.map(&mut *renew));
+        unsent.last = renew(unsent.last);
         unsent.item = with_stamps(&unsent.item, renew);
     }
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));

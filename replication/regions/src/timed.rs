@@ -71,8 +71,10 @@ impl Write<'_> {
             let written = item.edited.filter(|_| item.version.is_retimed()).unwrap_or(item.version.stamp);
             item.edited = has_writers.then_some(written);
             item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
-            (item.version, item.is_written, item.expired) =
-                (retimed(stamp, value_ms(item.version)), true, None);
+            // A counter that increments have made has no value of its own, so any other is later.
+            let value_ms =
+                value_ms(item.version).filter(|_| item.is_written || item.born == Stamp::default());
+            (item.version, item.is_written, item.expired) = (retimed(stamp, value_ms), true, None);
             item.origin = Stamp::default();
             item.changes.set(stamp.region(), stamp);
         });
@@ -86,34 +88,82 @@ impl Merge<'_> {
         if !winner.version.is_retimed() || !self.has_missed(winner, loser) {
             return false;
         }
+        // A sum is no later value than one that has more increments in it.
+        let settled = loser.last_seen().max(self.senders_cut).max(self.write.ledger.cut());
+        let has_more = winner.has_seen_more_than(loser) && !loser.has_seen_more_than(winner);
+        if has_more && value_ms(loser.version) <= Some(settled.time().0) {
+            return false;
+        }
         let version = retimed(winner.version.stamp, value_ms(loser.version));
         // The loser's value may be a sum of the same millisecond (R25).
         let is_sum = version <= winner.version
             && loser.has_seen_more_than(winner)
+            && loser.unsent.is_none()
             && !winner.has_seen_more_than(loser);
         let version =
             if is_sum { Version { reviver: Some(self.write.me), ..winner.version } } else { version };
         let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);
         let Some((value, timed)) = values else { return false };
-        let (value, stamp) = (self.write.values.with_time_of(kind, Some(value), timed), self.write.stamp());
+        let value = self.write.values.with_time_of(kind, Some(value), timed);
+        // An expiry has taken the increments, and no sum.
+        if is_sum && value == timed {
+            return false;
+        }
+        let stamp = self.write.stamp();
         (own.version, own.value, own.is_written, own.expired) = (version, Some(value), true, None);
         own.changes.set(stamp.region(), stamp);
         true
     }
 
-    /// A removal takes the increments that it has seen. Where this region has prolonged the item meanwhile, it writes their sum.
-    pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, removal: &Item) {
+    /// An expiry takes the increments that it has seen, also once its region has merged it with a later time or a sum. Where this region
+    /// has prolonged the item, it writes these increments into the value, above all that `other` has.
+    pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, other: &Item) {
         let is_mine = own.version.is_retimed() && own.version.stamp.region() == self.write.me;
-        // The region of the removal may have merged it with the new time already. Then only the increments tell of it.
-        let is_merged = removal.version.is_retimed()
-            && removal.version.stamp.region() == self.write.me
-            && value_ms(removal.version) <= value_ms(own.version)
-            && removal.has_seen_more_than(own);
-        let is_refused = (removal.version.is_removed() || is_merged) && removal.version <= own.version;
-        if is_mine && is_refused && own.added().is_some() && self.has_missed(own, removal) {
-            let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
-            own.write(retimed(stamp, value_ms(own.version)), shown, stamp);
+        if !is_mine || other.counter.is_none() || !self.has_missed(own, other) {
+            return;
         }
+        let (own_ms, other_ms) =
+            (value_ms(own.version), value_ms(other.version).filter(|_| other.is_written));
+        let cut = self.senders_cut.max(self.write.ledger.cut());
+        let is_refused = match other.version.is_removed() {
+            true => other.version <= own.version,
+            // A write that a cut has passed is here already, or is a sum.
+            false => {
+                other.version.stamp <= own.version.stamp
+                    && other_ms <= own_ms.max(Some(cut.time().0))
+                    && other.version.is_retimed()
+            }
+        };
+        let would_win = other.is_written && (other.version > own.version || other_ms > own_ms);
+        if is_refused && (would_win || own.as_seen_by(other).added().is_some()) {
+            let version = retimed(self.write.stamp(), own_ms.max(other_ms));
+            self.write_what_is_taken(kind, own, other, version);
+        }
+    }
+
+    /// Merges a counter that has run out in another region, and has been made anew and given a time there, while this region has prolonged
+    /// it. The value here stays, with the later time. False: that is not the case, and nothing has changed.
+    pub(crate) fn keep_value_if_prolonged(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
+        let is_anew = other.version.is_retimed() && other.born > own.changes.of(other.born.region());
+        let has_nothing_to_keep = || own.born != Stamp::default() && own.as_seen_by(other).added().is_none();
+        if !is_anew || !self.has_prolonged_item(kind, own) || has_nothing_to_keep() {
+            return false;
+        }
+        let timed =
+            if other.version > own.version { &other.value } else { &own.value }.clone().unwrap_or_default();
+        let version = retimed(self.write.stamp(), value_ms(own.version));
+        self.write_what_is_taken(kind, own, other, version);
+        own.value = Some(self.write.values.with_time_of(kind, own.value.as_deref(), &timed));
+        own.merge(other);
+        true
+    }
+
+    /// Whether this region has given an item a time that has not come, or none.
+    pub(crate) fn has_prolonged_item(&self, kind: Kind, own: &Item) -> bool {
+        let time = || self.write.values.time_of(kind, own.value.as_ref()?);
+        own.version.is_retimed()
+            && own.version.stamp.region() == self.write.me
+            && time().is_none_or(|at_ms| at_ms > self.write.now.0)
     }
 
     /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).

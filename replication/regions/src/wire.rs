@@ -351,6 +351,7 @@ impl<'a> Out<'a> {
             }
             if let Some(unsent) = &item.unsent {
                 self.stamp(unsent.at);
+                self.stamp(unsent.last);
                 self.number(unsent.key_time.is_some());
                 if let Some(key_time) = unsent.key_time {
                     self.stamp(key_time);
@@ -513,10 +514,11 @@ impl<'a> In<'a> {
 
     #[inline(never)]
     fn unsent(&mut self) -> Result<Box<Unsent>, Damaged> {
-        let (at, key_time) = (self.stamp()?, self.flag()?.then(|| self.stamp()).transpose()?);
+        let (at, last, key_time) =
+            (self.stamp()?, self.stamp()?, self.flag()?.then(|| self.stamp()).transpose()?);
         let item = self.item(false)?;
         require(item.is_written == item.value.is_some() && !(item.is_written && item.version.is_removed()))?;
-        Ok(Box::new(Unsent { at, key_time, item }))
+        Ok(Box::new(Unsent { at, key_time, last, item }))
     }
 
     fn totals(&mut self, has_writers: bool) -> Result<Totals, Damaged> {

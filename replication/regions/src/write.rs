@@ -72,7 +72,8 @@ impl Write<'_> {
         let is_patched = self.is_patched(key, kind, &item);
         self.ledger.keep_inherited_total(address, &item, self.me);
         let stamp = self.stamp();
-        if !item.is_live() && matches!(kind, Kind::Collection(_)) && self.ledger.has_writers() {
+        let is_new = !item.is_live() && (item.has_run_out() || !item.version.is_removed());
+        if is_new && matches!(kind, Kind::Collection(_)) && self.ledger.has_writers() {
             item.born = stamp;
         }
         item.add(amount, stamp, self.ledger.progress.writer());

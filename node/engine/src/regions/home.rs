@@ -80,6 +80,11 @@ pub(crate) fn refuse_abroad(
     {
         return Err(delay.error);
     }
+    if let Some(regions) = context.engine.feed.regions().filter(|_| session.is_from_region)
+        && positions.iter().any(|at| regions.is_stopped(Slot::of_key(args[*at])))
+    {
+        return Err(STOPPED);
+    }
     match positions.iter().any(is_abroad) {
         true => Err(Error::text(
             "CROSSHOME The key has its home in another region. A script must name it in KEYS",

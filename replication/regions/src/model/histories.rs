@@ -24,7 +24,7 @@ impl Rng {
     }
 }
 
-// K is a key, M a name, N a small number, I an index, U a number that is used once, and T a time.
+// K is a key, M a name, N a small number, I an index, U a number and C a letter that are used once, and T a time.
 const STRINGS: &[&str] = &["SET K U", "SET K text", "INCRBY K N", "INCRBY K 0.1"];
 pub const RANGES: &[&str] = &["SET K U", "SETRANGE K I U", "SETRANGE K I U", "SETBIT K 14 1", "SETBIT K 6 0"];
 const SETS: &[&str] = &["SADD K M", "SADD K M", "SREM K M"];
@@ -108,6 +108,7 @@ impl History {
             "N" => rng.pick(&["1", "2", "-3"]).into(),
             "I" => rng.below(3).to_string(),
             "U" => unique.to_string(),
+            "C" => char::from(b'A' + unique as u8).into(),
             "T" => (self.world.now_ms + rng.pick(&[20, 100, 400, 100_000])).to_string(),
             word => word.to_string(),
         });

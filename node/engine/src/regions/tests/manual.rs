@@ -38,6 +38,7 @@ const CASES: &[[&str; 6]] = &[
     ["the key expires, and a write makes it anew | it was prolonged", "RPUSH k a; PEXPIRE k 50", "EXPIRE k 900", "WAIT; RPUSH k b", "LRANGE k 0 -1", "a b"],
     ["the key expires, and a write makes it anew | it was prolonged", "SET k a PX 50", "EXPIRE k 900", "WAIT; APPEND k b", "GET k", "b"],
     ["a write, and then the key expires | a write makes the key after that time", "", "INCRBY k 5; PEXPIRE k 50; WAIT; EXISTS k", "INCR k; EXPIRE k 900", "GET k", "1"],
+    ["a write, and then the key expires | a write makes the key after that time", "", "RPUSH k a; PEXPIRE k 50; WAIT", "RPUSH k b", "LRANGE k 0 -1", "b"],
     ["`DEL k` | `HSET k f v`, `SADD k m`, `RPUSH k e`", "RPUSH k a", "DEL k", "RPUSH k e", "LRANGE k 0 -1", "e"],
     ["`DEL k` | `HSET k f v`, `SADD k m`, `RPUSH k e`", "SADD k a; EXPIRE k 900", "DEL k", "SADD k m", "TTL k", ":900"],
     ["`SADD k m` | `SET k v`", "", "SADD k m", "SET k v", "TYPE k", "+string"],

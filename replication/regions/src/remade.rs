@@ -1,0 +1,105 @@
+//! A key that a region makes after an expiry time is another key than the one that had this time (R39).
+//!
+//! The record of a key's expiry time says when the key here was made. The new key gets neither the old time nor the old items.
+
+use crate::address::{Address, Part};
+use crate::item::Item;
+use crate::ledger::decode_expiry;
+use crate::receive::Merge;
+use crate::{Kind, Stamp};
+use proto::WallMs;
+
+/// Before all stamps, and not the default.
+const LONG_AGO: Stamp = Stamp::from_bits(1);
+
+impl Item {
+    /// Of an expiry time: when its key was made, if that may be after another region's expiry.
+    pub(crate) fn key_made_at(&self) -> Stamp {
+        if self.born == Stamp::default() && self.version.is_removed() { self.made_at() } else { self.born }
+    }
+    pub(crate) fn set_key_made_at(&mut self, stamp: Stamp, cut: Stamp) {
+        self.born = Stamp::default();
+        if stamp.max(cut) != self.key_made_at().max(cut) {
+            self.born = stamp.max(LONG_AGO);
+        }
+    }
+
+    /// Of an expiry time: whether it has passed, and had when a key was made. A slot's stamps may be ahead of its clock, so they count too.
+    fn has_passed_at(&self, made_at: Stamp, now: WallMs) -> bool {
+        let at_ms = decode_expiry(self.value.as_deref());
+        self.version.stamp < made_at && at_ms.is_some_and(|at_ms| at_ms <= made_at.time().0.min(now.0))
+    }
+}
+
+impl Merge<'_> {
+    /// Before the records of a key are merged: removes a key that is due here, and has been made anew since by their sender.
+    #[inline]
+    pub(crate) fn expire_if_made_since(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+        let is_making = |(address, item): &&(Address<'_>, &Item)| {
+            address.part == Part::Expiry && item.key_made_at() > LONG_AGO
+        };
+        let Some((address, sent)) = records.iter().find(is_making) else { return };
+        let Some(own) = self.write.ledger.record(*address) else { return };
+        let is_unseen = self.has_missed(sent, &own);
+        if is_unseen
+            && own.has_passed_at(sent.key_made_at(), self.write.now)
+            && self.write.ledger.has_writers()
+        {
+            self.write.keep_unsent(key);
+            self.write.expire(key);
+        }
+    }
+
+    /// `was_here`: the key, before its other records were merged.
+    pub(crate) fn merge_expiry(&mut self, key: &[u8], sent: &Item, was_here: bool) {
+        let (address, cut, now) = (Address::expiry(key), self.write.ledger.cut(), self.write.now);
+        let mut own = self.write.ledger.record(address).unwrap_or_default().into_owned();
+        let made_at = if was_here { own.key_made_at() } else { sent.key_made_at() };
+        own.merge(sent);
+        if self.write.ledger.has_writers() {
+            if own.is_written && own.has_passed_at(made_at, now) {
+                own.remove(cut, None, self.write.stamp());
+            }
+            own.set_key_made_at(made_at, cut);
+        }
+        self.write.ledger.change(address, |record| *record = own);
+    }
+
+    /// Whether the key here was made after an expiry time had come. `known`: the stamp of that time.
+    pub(crate) fn is_made_since(&self, key: &[u8], known: Stamp, due: WallMs) -> bool {
+        let made_at = self.key_made_at(key);
+        made_at > known && made_at.time() >= due
+    }
+
+    /// Whether a removal by expiry takes nothing that was written to the present key.
+    pub(crate) fn takes_only_of_former_key(
+        &self,
+        key: &[u8],
+        kind: Kind,
+        own: &Item,
+        removal: &Item,
+    ) -> bool {
+        let (made_at, known) = (self.key_made_at(key), removal.expired.unwrap_or_default());
+        let takes_old = || own.as_seen_by(removal).newest() < made_at;
+        if self.has_expired_here(key, kind, own) {
+            let is_by_old_time = Some(known) <= own.expired || known == known.closed();
+            return !is_by_old_time || own.expired >= Some(made_at) || takes_old();
+        }
+        removal.unsent.as_ref().is_some_and(|unsent| self.is_made_since(key, known, unsent.at.time()))
+            && takes_old()
+    }
+
+    /// Whether a counter has expired here too. A sum of this region lacks what has expired, and could win against that of a region which
+    /// still has it. A clear that this region has refused does not count.
+    pub(crate) fn has_expired_here(&self, key: &[u8], kind: Kind, own: &Item) -> bool {
+        let Some(counter) = own.counter.as_ref().filter(|_| own.is_removed_by_expiry()) else { return false };
+        let clear = self.write.ledger.record(Address::clear(key, kind));
+        counter.seen.iter().next().is_some()
+            || clear.is_none_or(|clear| clear.changes.get(self.write.me).is_some())
+            || own.expired < Some(self.key_made_at(key))
+    }
+
+    fn key_made_at(&self, key: &[u8]) -> Stamp {
+        self.write.ledger.record(Address::expiry(key)).map(|expiry| expiry.key_made_at()).unwrap_or_default()
+    }
+}
