@@ -163,30 +163,11 @@ impl Merge<'_> {
         let cut = self.senders_cut.max(self.write.ledger.cut());
         own.drop_needless_unsent(cut);
         let kept = own.unsent.take();
-        let sent = other.unsent.as_ref().filter(|unsent| unsent.is_news(cut));
+        let sent = other.unsent.as_deref().filter(|unsent| unsent.is_news(cut));
         let is_removed = other.is_removed_by_command() && !other.is_live();
         let Some(unsent) = sent.filter(|unsent| !is_removed && self.wants(address.key, kind, own, unsent))
         else {
-            return match (kept, sent) {
-                (Some(mut kept), Some(sent)) => {
-                    kept.merge(sent, kind, self.write.values);
-                    Some(kept)
-                }
-                (Some(kept), None) => Some(kept.with(other)),
-                (None, sent) => {
-                    let mut sent = sent?.clone();
-                    // The removal takes a write that it has not seen.
-                    if own.is_written
-                        && !own.version.is_removed()
-                        && own.version < other.version
-                        && self.has_missed(other, own)
-                    {
-                        sent.merge_state(own, kind, self.write.values);
-                        sent.last = sent.last.max(own.changes.greatest());
-                    }
-                    Some(sent.with(own))
-                }
-            };
+            return self.join_unsent(kind, (own, kept), (other, sent));
         };
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
         *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
@@ -199,6 +180,25 @@ impl Merge<'_> {
             self.keep_sum(kind, own, other);
         }
         kept
+    }
+
+    /// What a region passes on that has not prolonged an item. Each state comes with what has expired of it.
+    fn join_unsent(
+        &self,
+        kind: Kind,
+        (own, kept): (&Item, Option<Box<Unsent>>),
+        (other, sent): (&Item, Option<&Unsent>),
+    ) -> Option<Box<Unsent>> {
+        let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other)) };
+        // The removal takes a write that it has not seen.
+        let is_taken = own.is_written && !own.version.is_removed() && own.version < other.version;
+        if is_taken && self.has_missed(other, own) && (kept.is_none() || own.counter.is_none()) {
+            all.merge_state(own, kind, self.write.values);
+            all.last = all.last.max(own.changes.greatest());
+        }
+        let Some(mut kept) = kept else { return Some(all.with(own)) };
+        kept.merge(&all, kind, self.write.values);
+        Some(kept)
     }
 
     /// Gives a sketch the elements of some others. One that was made anew lacks what had expired, so it must not win as it is.

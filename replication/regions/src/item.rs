@@ -258,6 +258,10 @@ impl Item {
     /// The version with which the sum of all that it has is written (R25). It is right above its changes, so any other write wins.
     pub fn version_of_sum(&self) -> Version {
         match self.changes.greatest() {
+            // The version of a time also says how old the value is, and a sum makes that no younger (R21).
+            _ if self.version.is_retimed() && self.has_writers() => {
+                Version { reviver: Region::new(Region::COUNT - 1), ..self.version }
+            }
             last if last > self.version.stamp => Version::written(last),
             _ if self.version.is_removed() => {
                 Version { turns: self.version.turns.saturating_add(1), ..self.version }

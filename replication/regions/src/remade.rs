@@ -40,8 +40,10 @@ impl Merge<'_> {
         };
         let Some((address, sent)) = records.iter().find(is_making) else { return };
         let Some(own) = self.write.ledger.record(*address) else { return };
-        let is_unseen = self.has_missed(sent, &own);
-        if is_unseen
+        // A sender that has had the former key sends its removal too.
+        let is_removed_there =
+            !self.has_missed(sent, &own) && records.iter().any(|(_, item)| item.is_removed_by_expiry());
+        if !is_removed_there
             && own.has_passed_at(sent.key_made_at(), self.write.now)
             && self.write.ledger.has_writers()
         {

@@ -55,7 +55,9 @@ impl Merge<'_> {
         let cut = self.senders_cut.max(self.write.ledger.cut());
         // The revival of a clear has the stamp of a cut.
         let is_settled = other.version.stamp <= cut || own.version.stamp == own.version.stamp.closed();
-        let is_below = other.version <= own.version && is_settled;
+        // A full resync may bring the same revival twice, once without the increments that are in it.
+        let is_repeated = other.version == own.version && self.write.ledger.is_pending();
+        let is_below = other.version <= own.version && is_settled && !is_repeated;
         let is_revived_here = own.version.is_revived() && own.version.reviver == Some(self.write.me);
         if is_revived_here
             && is_below

@@ -139,7 +139,6 @@ fn a_key_that_is_made_after_a_time_has_passed_gets_neither_that_time_nor_what_ar
             run_lines(&mut world, 0, &format!("{line} 1; EXPIREAT k 50"));
             run_lines(&mut world, 1, &format!("WAIT; {line} 2"));
             world.flow(from, to, RegionSet::default());
-            world.expire(0);
             world.settle(true);
             assert_eq!(world.agreed().text("k"), expected, "{line}, and {from} sends first");
         }
@@ -224,7 +223,7 @@ fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_sketch_that_one_region_prolongs() {
-    for seed in seeds(1000) {
+    for seed in seeds(1000).chain([601_718]) {
         expect_all_while_kept_alive(
             seed,
             ["PFADD a C", "BF.ADD a C"][seed as usize % 2],
@@ -237,7 +236,7 @@ fn nothing_is_lost_of_a_sketch_that_one_region_prolongs() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_field_that_one_region_prolongs() {
-    for seed in seeds(1000) {
+    for seed in seeds(1000).chain([1075, 2074, 3049, 602_333]) {
         expect_all_while_kept_alive(seed, "HINCRBY a f U", "HEXPIREAT a f", &[20, 60, 150]);
     }
 }
