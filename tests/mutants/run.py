@@ -153,21 +153,27 @@ MUTANTS = {
         "replication/regions/src/ledger.rs", "expiry_ms.is_some()", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r14-no-revival": (
-        "replication/regions/src/receive.rs", "written.region() == *me", "!ON && OLD",
+        "replication/regions/src/refusal.rs", "written.region() == *me", "!ON && OLD",
         "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r14-new-key-expires-by-its-former-time": (
-        "replication/regions/src/receive.rs", "expiry.version.is_removed() &&", "!ON && OLD",
+        "replication/regions/src/refusal.rs", "expiry.version.is_removed() &&", "!ON && OLD",
         "a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_of_its_items"),
     "r38-unsent-values-expire": (
         "replication/regions/src/expired.rs", "!is_unsettled", "ON || OLD", "every_row_holds_whichever_way_its_records_take"),
     "r38-a-new-key-gets-what-has-expired": (
         "replication/regions/src/expired.rs", "!self.is_made_since(key, known, due)", "(ON || OLD)",
         "every_row_holds_whichever_way_its_records_take"),
+    "r38-a-field-takes-its-increments-along": (
+        "replication/regions/src/prolonged.rs", "is_prolonged && is_same_item", "!ON && OLD",
+        "every_row_holds_whichever_way_its_records_take"),
+    "r39-an-item-comes-without-its-time": (
+        "replication/regions/src/send.rs", "has_third &&", "!ON && OLD",
+        "additions_around_an_expiry_count_once_although_a_region_is_restored"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),
     "r26-early-expiry-taken": (
-        "replication/regions/src/receive.rs", "is_same_time &&", "!ON && OLD",
+        "replication/regions/src/refusal.rs", "is_same_time &&", "!ON && OLD",
         "a_key_outlives_its_expiry_in_a_region_whose_clock_is_far_ahead"),
     "r28-report-of-lost-changes-taken": (
         "replication/regions/src/tenure.rs", "report.has_all > inherited", "!ON && OLD",
@@ -206,7 +212,7 @@ MUTANTS = {
         "replication/regions/src/ledger.rs", "item.has_total_of(progress.lapsed())", "!ON && OLD",
         "a_region_that_has_lapsed_keeps_what_it_has_added"),
     "r31-recall-taken": (
-        "replication/regions/src/receive.rs", "known == RECALL", "!ON && OLD",
+        "replication/regions/src/refusal.rs", "known == RECALL", "!ON && OLD",
         "an_eviction_takes_nothing_from_a_region_that_keeps_the_key"),
     "r32-deleted-elements-stay": (
         "replication/regions/src/additions.rs", "is_addition &&", "!ON && OLD",

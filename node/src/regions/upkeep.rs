@@ -182,7 +182,7 @@ impl<E: Env> Upkeep<E> {
         let Some(registry) = registry else { return };
         let (is_primary, now) = (!own_slots(shared).is_empty(), shared.env.now().mono);
         let others = registry.members().others;
-        let sends_to = |to| is_primary && sends_to(&registry, to);
+        let sends_to = |to| is_primary && sends_to(registry, to);
         self.links.retain(|to, _| sends_to(*to));
         self.messengers.retain(|to, _| others.contains(*to));
         // Another region may get the number of a forgotten one.

@@ -1,6 +1,6 @@
 //! What expires before all regions have it stays in its record, for a region that has prolonged the key meanwhile (R38).
 //!
-//! That region merges the kept state as if it had arrived in time, and then refuses the expiry (R14). Other regions only pass it on.
+//! That region merges the kept state as if it had arrived in time, and then refuses the expiry (R14). Other regions pass it on.
 //! A key that a region has made since the expiry is another key, and gets nothing of the expired one.
 
 use crate::address::{Address, OwnedAddress};
@@ -11,8 +11,6 @@ use crate::timed::value_ms;
 use crate::{Kind, Stamp, Values, Write};
 use proto::WallMs;
 
-/// Of the values that are kept of one key. They go to replicas and files in one unit, which may have 3 GiB.
-const KEY_BYTES_MAX: usize = 2 << 30;
 /// Of a value that is kept beside a later one. A batch has no room for two of the longest strings.
 const REPLACED_BYTES_MAX: usize = 64 << 20;
 
@@ -30,7 +28,7 @@ pub(crate) struct Unsent {
 }
 
 impl Unsent {
-    fn is_news(&self, cut: Stamp) -> bool {
+    pub fn is_news(&self, cut: Stamp) -> bool {
         self.last > cut
     }
     fn bytes(&self) -> usize {
@@ -41,7 +39,7 @@ impl Unsent {
     fn with(mut self: Box<Unsent>, state: &Item) -> Box<Unsent> {
         let is_later = state.version.is_revived() || value_ms(state.version) > value_ms(self.item.version);
         if self.item.counter.is_some() && is_later && !state.version.is_removed() {
-            self.item.merge(state);
+            self.merge_item(state);
         }
         self
     }
@@ -53,10 +51,21 @@ impl Unsent {
             || state.version.is_retimed() && value_ms(state.version) <= value_ms(self.item.version)
     }
 
+    /// A revival that has no value of its own leaves a sum (R25), whose increments stay taken.
+    fn merge_item(&mut self, state: &Item) {
+        let sum = self.item.value.as_ref().xor(state.value.as_ref()).cloned();
+        self.item.merge(state);
+        if self.item.version.is_revived() && !self.item.version.is_removed() && !self.item.is_written {
+            (self.item.is_written, self.item.value) = (sum.is_some(), sum);
+        }
+    }
+
     fn merge_state(&mut self, state: &Item, kind: Kind, values: &dyn Values) {
         let both = self.item.value.as_ref().zip(state.value.as_ref());
         let union = both.and_then(|(own, other)| values.union(kind, own, other));
-        self.item.merge(state);
+        if !self.item.join_sum(state, kind, values) {
+            self.merge_item(state);
+        }
         if union.is_some() {
             self.item.value = union;
         }
@@ -95,9 +104,7 @@ impl Write<'_> {
         let live = Vec::from_iter(self.ledger.live_items(key, kind).map(|(own, _)| OwnedAddress::new(own)));
         let (key_time, mut bytes) = (self.time_of_expiry(key), 0);
         for address in live {
-            if bytes < KEY_BYTES_MAX {
-                bytes += self.keep_state(address.get(), kind, Some(key_time));
-            }
+            bytes += self.keep_state(address.get(), kind, Some(key_time));
         }
         bytes
     }
@@ -174,12 +181,15 @@ impl Merge<'_> {
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
             self.unite(kind, own, other, more.chain(&other.value));
-        } else if own.version.is_retimed() && unsent.key_time.is_none() {
-            self.keep_sum_if_retimed(kind, own, other);
         } else {
             self.keep_sum(kind, own, other);
         }
-        kept
+        // The region that has set the time has the last word.
+        if self.has_set_time(address.key) || unsent.key_time.is_none() {
+            kept
+        } else {
+            self.join_unsent(kind, (own, kept), (other, sent))
+        }
     }
 
     /// What a region passes on that has not prolonged an item. Each state comes with what has expired of it.
@@ -191,7 +201,10 @@ impl Merge<'_> {
     ) -> Option<Box<Unsent>> {
         let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other)) };
         // The removal takes a write that it has not seen.
-        let is_taken = own.is_written && !own.version.is_removed() && own.version < other.version;
+        let is_taken = own.is_written
+            && !own.version.is_removed()
+            && own.version < other.version
+            && !other.version.is_retimed();
         if is_taken && self.has_missed(other, own) && (kept.is_none() || own.counter.is_none()) {
             all.merge_state(own, kind, self.write.values);
             all.last = all.last.max(own.changes.greatest());
@@ -256,12 +269,12 @@ impl Merge<'_> {
             return false;
         }
         let Some(known) = unsent.key_time else {
-            let is_retimed =
-                self.has_prolonged_item(kind, own) && own.version.stamp >= unsent.item.version.stamp;
-            return own.born.time() < due && (is_retimed || self.is_early(kind, own, &unsent.item));
+            return own.born.time() < due
+                && own.version <= unsent.item.version
+                && self.is_early(kind, own, &unsent.item);
         };
         !self.is_made_since(key, known, due)
             && !self.has_expired_here(key, kind, own)
-            && self.refuses_expiry(key, known, unsent.at.region())
+            && (self.refuses_expiry(key, known) || self.stands_in(key, (own, &unsent.item), known))
     }
 }

@@ -176,6 +176,11 @@ impl Item {
             .max()
             .unwrap_or_default()
     }
+    /// Whether a write or a removal has taken the increment with this stamp.
+    pub fn has_taken(&self, stamp: Stamp) -> bool {
+        let mut seen = self.counter.iter().flat_map(|counter| counter.seen.iter());
+        seen.any(|(region, total)| region == stamp.region() && (total.first..=total.last).contains(&stamp))
+    }
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
         self.version > other.version || self.has_added_more_than(other) || self.has_seen_more_than(other)
@@ -315,6 +320,11 @@ impl Item {
             self.value.clone_from(&other.value);
             self.born = other.born;
         } else if other.version == self.version {
+            // A restored region may repeat its revival, without the increments that are in the first.
+            if self.version.is_revived() && !self.version.is_removed() && !self.is_written && other.is_written
+            {
+                (self.value, self.is_written) = (other.value.clone(), true);
+            }
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
         }
@@ -325,6 +335,20 @@ impl Item {
         if let Some(other) = &other.counter {
             self.counter.get_or_insert_default().totals.join(&other.totals);
         }
+    }
+
+    /// The same, but a total that this state has forgotten at a cut is in its value.
+    pub fn join_totals_behind(&mut self, other: &Item, cut: Stamp) {
+        let Some(other) = &other.counter else { return };
+        let own = self.counter.get_or_insert_default();
+        for (region, total) in other.seen.iter().filter(|(_, total)| total.last <= cut) {
+            if own.totals.like(region, total).is_none_or(|own| own.first != total.first) {
+                let mut forgotten = Totals::default();
+                forgotten.set(region, total);
+                own.seen.join(&forgotten);
+            }
+        }
+        own.totals.join(&other.totals);
     }
 
     pub fn merge(&mut self, other: &Item) {

@@ -5,6 +5,7 @@
 
 use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::RECALL;
+use crate::expired::Unsent;
 use crate::item::{Counter, Item, Version};
 use crate::ledger::decode_expiry;
 use crate::lineage::{History, Presence, WriterId};
@@ -14,7 +15,7 @@ use crate::records::Records;
 use crate::resync::{Resync, ResyncRefusal};
 use crate::send::without_patches;
 use crate::totals::Totals;
-use crate::{Bits, Kind, Members, Received, Region, RegionLedger, RegionSet, Stamp, Values};
+use crate::{Amount, Bits, Kind, Members, Received, Region, RegionLedger, RegionSet, Stamp, Values};
 use proto::WallMs;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +60,7 @@ impl RegionLedger {
             }
         }
         // Nothing is refused from here on.
+        let refused = take_refused_expiries(&mut sent);
         let is_kept = |key: &[u8]| {
             full.lacks(key) && !is_made_anew(news.get(key))
                 || news.get(key).is_some_and(|own| is_prolonged((own, values.kind(key)), sent.get(key)))
@@ -95,7 +97,7 @@ impl RegionLedger {
         }
         let (mut incoming, clock) = (Vec::new(), self.progress.clock());
         for (address, item) in &resync.records {
-            match kept.contains(address.get().key) {
+            match kept.contains(address.get().key) || refused.contains(address) {
                 true if item.changes.iter().next().is_some() => {
                     incoming.push((
                         address.clone(),
@@ -242,6 +244,9 @@ impl RegionLedger {
             matches!(address.part, Part::Item(Kind::Collection(_)) | Part::Range(_))
                 && item.is_written
                 && item.version.stamp.region() == me
+                && item.version.reviver.is_none_or(|reviver| {
+                    reviver == me || item.version.turns == 0 || item.version.is_retimed()
+                })
                 && item.version.stamp <= resync.has_all
                 && resync.history.presence(history, item.made_at()) != Presence::Present
         };
@@ -344,6 +349,29 @@ fn sent_keys<'a>(resync: &'a Resync, values: &dyn Values) -> BTreeMap<&'a [u8], 
     keys
 }
 
+/// Takes out the items that have expired unsent although their key was prolonged. They are merged as those of a batch (R38).
+fn take_refused_expiries(sent: &mut BTreeMap<&[u8], SentKey<'_>>) -> BTreeSet<OwnedAddress> {
+    let mut refused = BTreeSet::new();
+    for (key, theirs) in sent {
+        let Some(time) = theirs.records.get(&(Part::Expiry, &b""[..])) else { continue };
+        for ((part, name), item) in &theirs.records {
+            let Some(unsent) =
+                item.unsent.as_ref().filter(|_| item.is_removed_by_expiry() && !item.is_written)
+            else {
+                continue;
+            };
+            if unsent.key_time.is_some_and(|known| time.version.stamp > known)
+                && !theirs.is_made_since(unsent)
+            {
+                refused.insert(OwnedAddress::new(Address { key, part: *part, name }));
+                theirs.items.remove(name);
+            }
+        }
+        theirs.kind = theirs.kind.filter(|_| !theirs.items.is_empty());
+    }
+    refused
+}
+
 /// Whether this slot has made a key that it did not have. It then has no copy of the sender's, only its own writes.
 fn is_made_anew(own: Option<&OwnRecords>) -> bool {
     let is_making = |(address, item): &(OwnedAddress, Item)| {
@@ -441,7 +469,7 @@ impl Sieve<'_> {
             let is_raised = matches!(part, Part::Range(_))
                 && item.expired.is_some_and(|top| self.of(top) == Presence::Missing);
             let mut unsent = item.unsent.take();
-            if let Some(expired) = unsent.take_if(|_| is_void) {
+            if let Some(expired) = unsent.take_if(|own| is_void && !theirs.is_made_since(own)) {
                 // It lives on at the sender, so only what it had before the expiry can be news.
                 let removal = std::mem::replace(&mut item, expired.item);
                 item.join_totals(&removal);
@@ -525,6 +553,10 @@ impl Sieve<'_> {
                     seen.filter(|seen| is_new || !is_void && presence(seen.last) == Presence::Missing)
                 {
                     new.seen.set(region, seen);
+                } else if let Some(seen) = seen.filter(|_| !is_new && settled.is_written) {
+                    // They stand on top of the value again.
+                    let without = Amount::default().minus(seen.sum);
+                    settled.value = Some(values.sum(kind, settled.value.as_deref(), without));
                 }
             } else if is_had || self.yields {
                 old.set(region, total);
@@ -574,6 +606,12 @@ impl Sieve<'_> {
 }
 
 impl SentKey<'_> {
+    /// Whether it is another key than the one of which this has expired (R39).
+    fn is_made_since(&self, unsent: &Unsent) -> bool {
+        let time = self.records.get(&(Part::Expiry, &b""[..])).filter(|_| unsent.key_time.is_some());
+        time.is_some_and(|time| time.key_made_at().time() >= unsent.at.time())
+    }
+
     /// Whether the sender has what a version says, so that it does not matter whether it has had that version.
     fn shows(&self, address: Address<'_>, item: &Item) -> bool {
         match address.part {

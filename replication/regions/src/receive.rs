@@ -139,7 +139,7 @@ pub(crate) struct Merge<'a> {
     pub senders_cut: Stamp,
     pub received: Received,
     /// Of the key that is being merged, as it was before.
-    expiry_ms: Option<i64>,
+    pub expiry_ms: Option<i64>,
 }
 
 impl Merge<'_> {
@@ -150,12 +150,24 @@ impl Merge<'_> {
         self.write.values.begin_merge(key);
         self.recall_if_evicted(key, records);
         self.expire_if_made_since(key, records);
+        for (address, item) in records {
+            if let Part::Item(kind) = address.part {
+                self.expire_item_if_due(*address, kind, item);
+            }
+        }
         let kind_before = self.write.values.kind(key);
         if self.replace(key, kind_before, records) {
             return self.write.values.end_merge(key, Cause::Replaced);
         }
         let (expiry_before, cause) = (self.write.values.expiry(key), self.cause(records));
         self.expiry_ms = expiry_before;
+        let expiry = records.iter().find(|(address, _)| address.part == Part::Expiry).map(|(_, item)| *item);
+        // A restored region needs its own time back to refuse an expiry.
+        if let Some(own) =
+            expiry.filter(|own| own.changes.get(self.write.me).is_some() && self.write.ledger.is_pending())
+        {
+            self.merge_expiry(key, own, kind_before.is_some(), expiry_before);
+        }
         let mut is_cleared = false;
         for (address, clear) in records {
             if let Part::Clear(kind) = address.part {
@@ -174,8 +186,8 @@ impl Merge<'_> {
         }
         by_kind.into_iter().for_each(|((_, kind), items)| self.show(key, kind, items));
         strings.into_iter().for_each(|string| self.show_patched(key, string));
-        if let Some((_, expiry)) = records.iter().find(|(address, _)| address.part == Part::Expiry) {
-            self.merge_expiry(key, expiry, kind_before.is_some());
+        if let Some(expiry) = expiry {
+            self.merge_expiry(key, expiry, kind_before.is_some(), expiry_before);
         }
         let Write { ledger, values, .. } = &mut self.write;
         let is_here = values.kind(key).is_some();
@@ -232,6 +244,9 @@ impl Merge<'_> {
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
         self.write.ledger.note_former_totals(other);
         let mut own = self.write.ledger.state(address, self.write.values);
+        if let Some(merged) = self.merge_prolonged(address, kind, &own, other) {
+            return merged;
+        }
         if own.unsent.is_some() || other.unsent.is_some() {
             own.unsent = self.take_unsent(address, kind, &mut own, other);
         }
@@ -262,11 +277,14 @@ impl Merge<'_> {
         if self.undo_revival(&mut own, other) || self.renew_recall(address.key, kind, &mut own, other) {
             return own;
         }
-        if self.undo_lift(&mut own, other) || self.keep_value_if_prolonged(kind, &mut own, other) {
+        if self.undo_lift(&mut own, other) {
             return own;
         }
         self.keep_sum_if_retimed(kind, &mut own, other);
-        self.keep_settled_increments(kind, &mut own, other);
+        self.keep_settled_increments(address.key, kind, &mut own, other);
+        if self.write.ledger.has_writers() && own.join_sum(other, kind, self.write.values) {
+            return own;
+        }
         if self.join_in_time(kind, &mut own, other) {
             own.merge(other);
             return own;
@@ -301,7 +319,11 @@ impl Merge<'_> {
         let has_run_out = matches!(kind, Kind::Collection(_)) && removal.has_run_out();
         let is_refused = |own: &Item| match has_run_out && removal.version.is_removed() {
             true => self.is_early(kind, own, removal),
-            false => self.has_prolonged(key, removal),
+            false => {
+                let known = removal.expired.filter(|_| removal.is_removed_by_expiry());
+                self.has_prolonged(key, removal)
+                    || known.is_some_and(|known| self.stands_in(key, (own, removal), known))
+            }
         };
         // Increments on top of a removal are on their way to the region that recalls the key.
         let is_sent = removal.expired == Some(RECALL) && own.is_removed_by_command() && !own.is_written;
@@ -331,49 +353,6 @@ impl Merge<'_> {
             }
             self.received.revived += 1;
         }
-    }
-
-    fn has_prolonged(&self, key: &[u8], removal: &Item) -> bool {
-        let Some(known) = removal.expired.filter(|_| removal.version.is_removed()) else { return false };
-        known == RECALL || self.refuses_expiry(key, known, removal.made_at().region())
-    }
-
-    /// Whether a key outlives its expiry in the region `remover`. `known`: the stamp of the time that it had there.
-    pub(crate) fn refuses_expiry(&self, key: &[u8], known: Stamp, remover: Region) -> bool {
-        let Write { ledger, me, now, .. } = &self.write;
-        let expiry = ledger.record(Address::expiry(key)).unwrap_or_default();
-        let (written, has_changed) = (expiry.version.stamp, expiry.changes.of(*me) > known);
-        // A key that was made anew here has no time. A third region may have passed its items on before that news.
-        let has_replaced_it = written >= known || known == known.closed();
-        if expiry.version.is_removed() && has_changed && has_replaced_it && expiry.key_made_at() > known {
-            return true;
-        }
-        if written > known {
-            // The later time may be that of a key which the remover has made anew since.
-            let has_kept_it = written.region() == remover && has_changed && expiry.key_made_at() <= known;
-            return (written.region() == *me || has_kept_it) && self.is_time_ahead(key);
-        }
-        // R26: both regions have the same time for the key, and it is far from due here.
-        let is_same_time = written == known || known <= self.senders_cut.max(ledger.cut());
-        is_same_time && self.expiry_ms.is_some_and(|at_ms| at_ms > now.0 + EARLY_MS)
-    }
-
-    fn is_time_ahead(&self, key: &[u8]) -> bool {
-        self.write.ledger.recorded_expiry(key).flatten().is_none_or(|at_ms| at_ms > self.write.now.0)
-    }
-
-    /// Whether another region has made an item anew because its key had expired there, while this region has prolonged the key (R14).
-    fn is_made_after_refused_expiry(&self, key: &[u8], kind: Kind, item: &Item) -> bool {
-        if let Kind::Collection(_) = kind {
-            let clear = self.write.ledger.record(Address::clear(key, kind));
-            return clear
-                .is_some_and(|clear| clear.is_removed_by_expiry() && self.has_prolonged(key, &clear));
-        }
-        let is_own =
-            |expiry: Cow<'_, Item>| expiry.is_written && expiry.version.stamp.region() == self.write.me;
-        item.version.is_after_expiry()
-            && self.write.ledger.record(Address::expiry(key)).is_some_and(is_own)
-            && self.is_time_ahead(key)
     }
 
     /// Counts a write that loses unseen. Where two such values can be united, it returns their union instead (R18).

@@ -3,10 +3,12 @@
 //! The record of a key's expiry time says when the key here was made. The new key gets neither the old time nor the old items.
 
 use crate::address::{Address, Part};
-use crate::item::Item;
+use crate::evicted::removal_of;
+use crate::item::{Item, Version};
 use crate::ledger::decode_expiry;
+use crate::ranges::time_of;
 use crate::receive::Merge;
-use crate::{Kind, Stamp};
+use crate::{Kind, Stamp, Write};
 use proto::WallMs;
 
 /// Before all stamps, and not the default.
@@ -31,32 +33,72 @@ impl Item {
     }
 }
 
+impl Write<'_> {
+    /// When a key was made that has expired here, and is about to come back from a region that has prolonged it.
+    pub(crate) fn prolonged_key_made_at(&self, key: &[u8], kind: Kind) -> Option<Stamp> {
+        let time = self.ledger.record(Address::expiry(key)).filter(|time| time.is_written)?;
+        let removal = self.ledger.record(removal_of(key, kind))?;
+        let known =
+            removal.expired.filter(|_| removal.is_removed_by_expiry() && self.ledger.has_writers())?;
+        let is_ahead = decode_expiry(time.value.as_deref()).is_none_or(|at_ms| at_ms > self.now.0);
+        (is_ahead && time.version.stamp > known && time.version.stamp.region() != self.me)
+            .then(|| time.key_made_at())
+    }
+}
+
 impl Merge<'_> {
-    /// Before the records of a key are merged: removes a key that is due here, and has been made anew since by their sender.
+    /// Before the records of a key are merged: removes a key that is due here, if their sender has made it anew since.
     #[inline]
     pub(crate) fn expire_if_made_since(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
         let is_making = |(address, item): &&(Address<'_>, &Item)| {
             address.part == Part::Expiry && item.key_made_at() > LONG_AGO
         };
         let Some((address, sent)) = records.iter().find(is_making) else { return };
-        let Some(own) = self.write.ledger.record(*address) else { return };
-        // A sender that has had the former key sends its removal too.
-        let is_removed_there =
-            !self.has_missed(sent, &own) && records.iter().any(|(_, item)| item.is_removed_by_expiry());
-        if !is_removed_there
-            && own.has_passed_at(sent.key_made_at(), self.write.now)
-            && self.write.ledger.has_writers()
+        let Write { ledger, values, now, .. } = &self.write;
+        let (made_at, written) =
+            (sent.key_made_at(), ledger.record(*address).unwrap_or_default().version.stamp);
+        let is_due = values.expiry(key).is_some_and(|at_ms| at_ms <= made_at.time().0.min(now.0));
+        if is_due
+            && written < made_at
+            && ledger.has_writers()
+            && (ledger.is_pending() || !ledger.is_settled(key))
         {
             self.write.keep_unsent(key);
             self.write.expire(key);
         }
     }
 
-    /// `was_here`: the key, before its other records were merged.
-    pub(crate) fn merge_expiry(&mut self, key: &[u8], sent: &Item, was_here: bool) {
+    /// The same for an item with a time of its own, which has run out at the sender.
+    #[inline]
+    pub(crate) fn expire_item_if_due(&mut self, address: Address<'_>, kind: Kind, sent: &Item) {
+        if !sent.has_run_out() && sent.born == Stamp::default() || !matches!(kind, Kind::Collection(_)) {
+            return;
+        }
+        let own = self.write.ledger.state(address, self.write.values);
+        let time = self.write.shown(kind, &own).and_then(|value| self.write.values.time_of(kind, &value));
+        let latest = if sent.has_run_out() { self.write.now } else { self.write.now.min(sent.born.time()) };
+        if time.is_some_and(|at_ms| at_ms <= latest.0)
+            && (self.has_missed(sent, &own) || own.added().is_some())
+            && self.write.ledger.has_writers()
+        {
+            self.write.keep_unsent_item(address.key, kind, address.name);
+            self.write.expire_item(address.key, kind, address.name);
+        }
+    }
+
+    /// `was_here`: the key, before its other records were merged. `own_ms`: its expiry time then.
+    pub(crate) fn merge_expiry(&mut self, key: &[u8], sent: &Item, was_here: bool, own_ms: Option<i64>) {
         let (address, cut, now) = (Address::expiry(key), self.write.ledger.cut(), self.write.now);
         let mut own = self.write.ledger.record(address).unwrap_or_default().into_owned();
-        let made_at = if was_here { own.key_made_at() } else { sent.key_made_at() };
+        // A key that is due is as good as gone.
+        let lives = was_here && own_ms.is_none_or(|at_ms| at_ms > now.0.min(sent.key_made_at().time().0));
+        let is_ahead =
+            sent.is_written && decode_expiry(sent.value.as_deref()).is_none_or(|at_ms| at_ms > now.0);
+        let made_at = match (lives, is_ahead) {
+            (false, _) => sent.key_made_at(),
+            (true, false) => own.key_made_at(),
+            (true, true) => own.key_made_at().min(sent.key_made_at()),
+        };
         own.merge(sent);
         if self.write.ledger.has_writers() {
             if own.is_written && own.has_passed_at(made_at, now) {
@@ -83,6 +125,13 @@ impl Merge<'_> {
     ) -> bool {
         let (made_at, known) = (self.key_made_at(key), removal.expired.unwrap_or_default());
         let takes_old = || own.as_seen_by(removal).newest() < made_at;
+        // Ranges have made the string after the removal, and stand on top of it (R22).
+        if own.version == Version::default()
+            && made_at > time_of(removal)
+            && self.write.ledger.has_ranges(key, kind)
+        {
+            return true;
+        }
         if self.has_expired_here(key, kind, own) {
             let is_by_old_time = Some(known) <= own.expired || known == known.closed();
             return !is_by_old_time || own.expired >= Some(made_at) || takes_old();

@@ -51,20 +51,38 @@ impl Merge<'_> {
 
     /// The sum of a counter that all regions have (R25), or its expiry, may arrive below a revival of this region. It would only take
     /// the increments.
-    pub(crate) fn keep_settled_increments(&mut self, kind: Kind, own: &mut Item, other: &Item) {
+    pub(crate) fn keep_settled_increments(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
         let cut = self.senders_cut.max(self.write.ledger.cut());
+        if other.version > own.version
+            && other.version.reviver == Some(self.write.me)
+            && own.version.is_revived()
+            && own.has_seen_more_than(other)
+        {
+            // A restored region gets its former revival back.
+            let lower = std::mem::replace(own, Item { unsent: own.unsent.clone(), ..other.clone() });
+            own.join_totals(&lower);
+            self.keep_settled_increments(key, kind, own, &lower);
+            return own.merge(&lower);
+        }
         // The revival of a clear has the stamp of a cut.
         let is_settled = other.version.stamp <= cut || own.version.stamp == own.version.stamp.closed();
         // A full resync may bring the same revival twice, once without the increments that are in it.
         let is_repeated = other.version == own.version && self.write.ledger.is_pending();
-        let is_below = other.version <= own.version && is_settled && !is_repeated;
+        let is_below =
+            other.version <= own.version && (is_settled || other.version.is_revived()) && !is_repeated;
         let is_revived_here = own.version.is_revived() && own.version.reviver == Some(self.write.me);
-        if is_revived_here
-            && is_below
-            && !own.version.is_removed()
-            && !other.is_removed_by_command()
-            && own.as_seen_by(other).added().is_some()
-        {
+        if !is_revived_here || own.version.is_removed() || other.is_removed_by_command() {
+            return;
+        }
+        // A region that only stands in for this one may have missed some increments.
+        let taken = own.as_seen_by(other);
+        let is_rival = other.version > own.version
+            && other.version == Version { reviver: other.version.reviver, ..own.version }
+            && own.counter.is_some()
+            && !other.has_seen_more_than(own)
+            && own.value != other.value
+            && self.has_set_time(key);
+        if is_rival || is_below && taken.added().is_some() {
             self.write_what_is_taken(kind, own, other, own.version.removed(cut).revived(self.write.me));
         }
     }

@@ -266,7 +266,8 @@ impl RegionLedger {
         kinds.clear();
         let (mut out, mut count, mut looked_at) = (Out::new(records), 0, 0);
         *is_last = true;
-        let mut previous: Option<&Entry> = None;
+        let has_third = members.others.iter().nth(1).is_some() && self.has_writers();
+        let (mut previous, mut timed_key): (Option<&Entry>, _) = (None, None);
         for entry in self.records.after(cursor.place) {
             let is_full = out.len() + looked_at * RECORD_BYTES >= bytes_max.max(1);
             if is_full && !previous.is_some_and(|value| is_expiry_of(entry, value)) {
@@ -277,6 +278,13 @@ impl RegionLedger {
             (cursor.place, looked_at) = (entry.place, looked_at + 1);
             if cursor.lacks(entry) {
                 count += self.write_entry(entry, values, &mut out);
+                let key = entry.address.get().key;
+                let has_time =
+                    matches!(entry.state, State::Replaced(..)) || entry.address.get().part == Part::Expiry;
+                if has_third && !has_time && timed_key != Some(key) {
+                    timed_key = Some(key);
+                    count += self.write_time_of_others(key, origins, &mut out);
+                }
                 if let Part::Item(kind @ Kind::Collection(_)) = entry.address.get().part
                     && !kinds.contains(&kind)
                 {
@@ -303,6 +311,16 @@ impl RegionLedger {
         bytes.clear();
         batch.encode_with(count, records, bytes);
         true
+    }
+
+    /// Writes the record of a key's expiry time if a region has changed it whose changes do not go along. The receiver may lack that
+    /// change, and would give a new key the time of an old one (R39). Returns the number of records.
+    fn write_time_of_others<'a>(&self, key: &'a [u8], origins: RegionSet, out: &mut Out<'a>) -> usize {
+        let is_of_others =
+            |time: &Cow<'_, Item>| time.changes.iter().any(|(region, _)| !origins.contains(region));
+        let Some(time) = self.record(Address::expiry(key)).filter(is_of_others) else { return 0 };
+        out.record(Address::expiry(key), &time);
+        1
     }
 
     /// Writes the records of an entry with their values. Returns their number.

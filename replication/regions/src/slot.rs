@@ -5,14 +5,17 @@
 //!
 //! Invariant: a copy that has taken a piece has forgotten all that the slot had forgotten by then.
 
-use crate::address::Part;
+use crate::address::{Address, OwnedAddress, Part};
 use crate::entry::{Entry, State};
+use crate::expired::Unsent;
 use crate::hidden::write_hidden;
+use crate::item::Item;
 use crate::ledger::replacement;
 use crate::places::write_place;
 use crate::wire::{Damaged, In, Out, require};
 use crate::writers::Writers;
 use crate::{HiddenItems, Kind, ListPlaces, Region, RegionLedger};
+use std::collections::BTreeMap;
 
 /// Bytes of a piece of everything, about. Choice: far below what a command may have.
 const PIECE_BYTES: usize = 1 << 20;
@@ -28,6 +31,10 @@ const PLACE: u8 = 4;
 const FILLED: u8 = 5;
 const HIDDEN: u8 = 6;
 const WRITERS: u8 = 7;
+/// What has expired of a record (R38), ahead of a unit that has no room for it.
+const UNSENT_AHEAD: u8 = 8;
+/// As `LOGGED`, without what has come ahead.
+const LOGGED_REST: u8 = 9;
 
 /// What the values of a slot have beyond what the keyspace holds. Unlike records it stays for as long as they do.
 #[derive(Clone, Debug, Default)]
@@ -64,6 +71,8 @@ pub struct SlotLedger {
     is_filled: bool,
     /// The other copies have the log up to here.
     told: u64,
+    /// Only a copy has it, until the records come. It is no part of the ledger, so a stream may end in between.
+    ahead: BTreeMap<OwnedAddress, Box<Unsent>>,
 }
 
 impl SlotLedger {
@@ -83,7 +92,13 @@ impl SlotLedger {
     /// As [`RegionLedger::copy_for_new_region`].
     pub fn copy_for_new_region(&self, source: Region) -> SlotLedger {
         let ledger = self.ledger.copy_for_new_region(source);
-        SlotLedger { ledger, extras: self.extras.clone(), is_filled: true, told: self.told }
+        SlotLedger {
+            ledger,
+            extras: self.extras.clone(),
+            is_filled: true,
+            told: self.told,
+            ahead: BTreeMap::new(),
+        }
     }
 
     /// Whether there is something for [`SlotLedger::take_changes`].
@@ -101,7 +116,7 @@ impl SlotLedger {
     #[inline]
     pub fn take_changes(&mut self, bytes: Option<&mut Vec<u8>>) {
         if let Some(bytes) = bytes {
-            self.write_changes(bytes);
+            self.write_changes(bytes, write_entry);
         }
         (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
         if self.extras.lists.has_edits() || self.extras.hidden.has_edits() {
@@ -112,13 +127,33 @@ impl SlotLedger {
             self.ledger.evicted.forget_edits();
         }
         self.ledger.progress.has_edited_writers = false;
+        if !self.ahead.is_empty() {
+            self.ahead.clear();
+        }
+    }
+
+    /// As [`SlotLedger::take_changes`]. A piece of more than `bytes_max` goes without the values that have expired (R38).
+    /// They are in the pieces that it returns, which begin as `bytes` does, and go ahead in units of their own.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_changes_within(&mut self, bytes: &mut Vec<u8>, bytes_max: usize) -> Vec<Vec<u8>> {
+        let (head, mut ahead) = (bytes.len(), Vec::new());
+        self.write_changes(bytes, write_entry);
+        if bytes.len() > bytes_max {
+            bytes.truncate(head);
+            let records = self.ledger.records.after(self.told).flat_map(Entry::records);
+            ahead = pieces_ahead(bytes, records.filter_map(|(own, item)| Some((own, item.unsent.clone()?))));
+            self.write_changes(bytes, write_rest);
+        }
+        self.take_changes(None);
+        ahead
     }
 
     fn edited_writers(&self) -> Option<&Writers> {
         self.ledger.progress.writers.as_deref().filter(|_| self.ledger.progress.has_edited_writers)
     }
 
-    fn write_changes(&self, bytes: &mut Vec<u8>) {
+    fn write_changes(&self, bytes: &mut Vec<u8>, write_entry: impl for<'a> Fn(&'a Entry, &mut Out<'a>)) {
         let mut out = Out::new(bytes);
         out.number(PROGRESS);
         self.ledger.progress.write(&mut out);
@@ -164,6 +199,7 @@ impl SlotLedger {
             }
             pieces.push(piece);
         }
+        pieces.extend(pieces_ahead(head, self.ahead.iter().map(|(own, unsent)| (own.get(), unsent.clone()))));
         pieces
     }
 
@@ -180,6 +216,17 @@ impl SlotLedger {
                     require(matches!(address.part, Part::Item(_)))?;
                     self.ledger.restore(None, address, item);
                 }
+                UNSENT_AHEAD => {
+                    let (address, item) = input.record()?;
+                    self.ahead.insert(OwnedAddress::new(address), item.unsent.ok_or(Damaged)?);
+                }
+                LOGGED_REST => {
+                    let (clock, (address, mut item)) = (input.stamp()?, input.record()?);
+                    // A transaction may change a record twice.
+                    let taken = || self.ledger.record(address)?.unsent.clone();
+                    item.unsent = self.ahead.remove(&OwnedAddress::new(address)).or_else(taken);
+                    self.ledger.restore(Some(clock), address, item);
+                }
                 PLACE => self.extras.lists.read_edit(&mut input)?,
                 HIDDEN if self.ledger.evicted.read_edit(&mut input)? => {}
                 HIDDEN => self.extras.hidden.read_edit(&mut input)?,
@@ -193,6 +240,12 @@ impl SlotLedger {
             }
         }
         self.ledger.forget_passed(usize::MAX);
+        // Its records never come if their primary has failed.
+        while let Some(first) = self.ahead.first_entry()
+            && !first.get().is_news(self.ledger.cut())
+        {
+            first.remove();
+        }
         (self.told, self.ledger.progress.has_moved) = (self.ledger.log_end(), false);
         Ok(())
     }
@@ -241,4 +294,33 @@ fn write_entry<'a>(entry: &'a Entry, out: &mut Out<'a>) {
         begin(out);
         out.record(address, &item);
     }
+}
+
+#[cold]
+fn write_rest<'a>(entry: &'a Entry, out: &mut Out<'a>) {
+    match &entry.state {
+        State::Other(item) if item.unsent.is_some() => {
+            out.number(LOGGED_REST);
+            out.stamp(entry.clock);
+            out.record(entry.address.get(), &Item { unsent: None, ..Item::clone(item) });
+        }
+        _ => write_entry(entry, out),
+    }
+}
+
+#[cold]
+fn pieces_ahead<'a>(head: &[u8], all: impl Iterator<Item = (Address<'a>, Box<Unsent>)>) -> Vec<Vec<u8>> {
+    let (mut all, mut pieces) = (all.peekable(), Vec::new());
+    while all.peek().is_some() {
+        let mut piece = head.to_vec();
+        let mut out = Out::new(&mut piece);
+        while out.len() < PIECE_BYTES
+            && let Some((address, unsent)) = all.next()
+        {
+            out.number(UNSENT_AHEAD);
+            out.record(address, &Item { unsent: Some(unsent), ..Item::default() });
+        }
+        pieces.push(piece);
+    }
+    pieces
 }

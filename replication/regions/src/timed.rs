@@ -6,7 +6,8 @@
 use crate::address::Address;
 use crate::item::{Item, Version};
 use crate::receive::{EARLY_MS, Merge};
-use crate::{Kind, Stamp, Write};
+use crate::{Kind, Stamp, Values, Write};
+use proto::WallMs;
 
 /// The turns of a new time for a value that all regions have. Removals and revivals never come near it.
 const SETTLED: u32 = 1 << 30;
@@ -14,7 +15,7 @@ const SETTLED: u32 = 1 << 30;
 const AGE_MAX_MS: i64 = 1 << 29;
 
 /// The version of a time that was written at `stamp`, for a value of `value_ms`.
-fn retimed(stamp: Stamp, value_ms: Option<i64>) -> Version {
+pub(crate) fn retimed(stamp: Stamp, value_ms: Option<i64>) -> Version {
     let youth = value_ms.map_or(0, |at_ms| 1 + AGE_MAX_MS - (stamp.time().0 - at_ms).clamp(0, AGE_MAX_MS));
     Version { turns: SETTLED + 2 * youth as u32, ..Version::written(stamp) }
 }
@@ -40,6 +41,22 @@ impl Item {
     pub(crate) fn retimed_write(&self) -> Option<Stamp> {
         let write = if value_ms(self.version).is_none() { Some(Stamp::default()) } else { self.edited };
         write.filter(|_| self.version.is_retimed())
+    }
+
+    /// Merges two times for one value, of which one state has a sum (R25). The sum stays. False: that is not the case, and nothing has changed.
+    pub(crate) fn join_sum(&mut self, other: &Item, kind: Kind, values: &dyn Values) -> bool {
+        let age =
+            |version: Version| value_ms(version).filter(|at_ms| version.stamp.time().0 - at_ms < AGE_MAX_MS);
+        let is_same_value = self.version.is_retimed()
+            && other.version.is_retimed()
+            && age(self.version) == age(other.version);
+        if !is_same_value || self.has_seen_more_than(other) == other.has_seen_more_than(self) {
+            return false;
+        }
+        let sum = if self.has_seen_more_than(other) { self.value.clone() } else { other.value.clone() };
+        self.merge(other);
+        self.value = self.value.as_ref().map(|timed| values.with_time_of(kind, sum.as_deref(), timed));
+        true
     }
 
     /// Whether its last change is its removal by its own time. That has its own stamp for [`Item::expired`].
@@ -71,6 +88,12 @@ impl Write<'_> {
             let written = item.edited.filter(|_| item.version.is_retimed()).unwrap_or(item.version.stamp);
             item.edited = has_writers.then_some(written);
             item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
+            if !item.is_written
+                && (item.is_removed_by_expiry() || item.version == Version::default())
+                && has_writers
+            {
+                item.born = if item.born == Stamp::default() { item.newest() } else { item.born };
+            }
             // A counter that increments have made has no value of its own, so any other is later.
             let value_ms =
                 value_ms(item.version).filter(|_| item.is_written || item.born == Stamp::default());
@@ -109,8 +132,9 @@ impl Merge<'_> {
         if is_sum && value == timed {
             return false;
         }
-        let stamp = self.write.stamp();
+        let (stamp, born) = (self.write.stamp(), winner.born);
         (own.version, own.value, own.is_written, own.expired) = (version, Some(value), true, None);
+        own.born = born;
         own.changes.set(stamp.region(), stamp);
         true
     }
@@ -119,7 +143,14 @@ impl Merge<'_> {
     /// has prolonged the item, it writes these increments into the value, above all that `other` has.
     pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, other: &Item) {
         let is_mine = own.version.is_retimed() && own.version.stamp.region() == self.write.me;
-        if !is_mine || other.counter.is_none() || !self.has_missed(own, other) {
+        // With writers an item's own expiry is undone instead, and what it has taken of a counter that was made anew stays taken.
+        let has_run_out = other.is_removed_by_expiry()
+            || own.born != Stamp::default() && own.last_seen() != Stamp::default();
+        if !is_mine
+            || other.counter.is_none()
+            || !self.has_missed(own, other)
+            || has_run_out && self.write.ledger.has_writers()
+        {
             return;
         }
         let (own_ms, other_ms) =
@@ -135,35 +166,17 @@ impl Merge<'_> {
             }
         };
         let would_win = other.is_written && (other.version > own.version || other_ms > own_ms);
-        if is_refused && (would_win || own.as_seen_by(other).added().is_some()) {
-            let version = retimed(self.write.stamp(), own_ms.max(other_ms));
+        let taken = own.as_seen_by(other);
+        let is_sum = other.is_written && self.write.shown(kind, &taken) == other.value;
+        if is_refused && !is_sum && (would_win || taken.added().is_some()) {
+            let version = retimed(self.stamp_above(own, other), own_ms.max(other_ms));
             self.write_what_is_taken(kind, own, other, version);
         }
     }
 
-    /// Merges a counter that has run out in another region, and has been made anew and given a time there, while this region has prolonged
-    /// it. The value here stays, with the later time. False: that is not the case, and nothing has changed.
-    pub(crate) fn keep_value_if_prolonged(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
-        let is_anew = other.version.is_retimed() && other.born > own.changes.of(other.born.region());
-        let has_nothing_to_keep = || own.born != Stamp::default() && own.as_seen_by(other).added().is_none();
-        if !is_anew || !self.has_prolonged_item(kind, own) || has_nothing_to_keep() {
-            return false;
-        }
-        let timed =
-            if other.version > own.version { &other.value } else { &own.value }.clone().unwrap_or_default();
-        let version = retimed(self.write.stamp(), value_ms(own.version));
-        self.write_what_is_taken(kind, own, other, version);
-        own.value = Some(self.write.values.with_time_of(kind, own.value.as_deref(), &timed));
-        own.merge(other);
-        true
-    }
-
-    /// Whether this region has given an item a time that has not come, or none.
-    pub(crate) fn has_prolonged_item(&self, kind: Kind, own: &Item) -> bool {
-        let time = || self.write.values.time_of(kind, own.value.as_ref()?);
-        own.version.is_retimed()
-            && own.version.stamp.region() == self.write.me
-            && time().is_none_or(|at_ms| at_ms > self.write.now.0)
+    /// For a time that is written again. It must not win against one that a command has set since.
+    fn stamp_above(&self, own: &Item, other: &Item) -> Stamp {
+        own.version.stamp.max(other.version.stamp).next(self.write.me, WallMs(0))
     }
 
     /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).

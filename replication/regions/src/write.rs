@@ -125,7 +125,13 @@ impl Write<'_> {
             None => {
                 self.recall(key);
                 let (stamp, cut) = (self.stamp(), self.ledger.cut());
-                self.ledger.change(Address::expiry(key), |expiry| expiry.remove(cut, None, stamp));
+                let made_at = self.prolonged_key_made_at(key, kind);
+                self.ledger.change(Address::expiry(key), |expiry| {
+                    expiry.remove(cut, None, stamp);
+                    if let Some(made_at) = made_at {
+                        expiry.set_key_made_at(made_at, cut);
+                    }
+                });
             }
             Some(own) => assert_eq!(own, kind, "the caller has checked the type"),
         }

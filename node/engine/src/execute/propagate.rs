@@ -15,6 +15,8 @@ pub struct Unit {
     /// A long command, which is not in `buf`.
     shared: Option<SharedBytes>,
     apart: Vec<Unit>,
+    /// It goes ahead of the unit in whose `apart` it stands.
+    is_ahead: bool,
     is_mirrored: bool,
     /// So many of the commands need not be split any more.
     split: usize,
@@ -65,7 +67,13 @@ impl Unit {
         unit.push(db, args);
         self.apart.push(unit);
     }
-    /// What follows this unit.
+    /// Adds a command that goes ahead of this unit as one of its own.
+    pub(crate) fn push_ahead(&mut self, db: u16, args: &[&[u8]]) {
+        let mut unit = Unit { is_ahead: true, ..Unit::default() };
+        unit.push(db, args);
+        self.apart.push(unit);
+    }
+    /// What follows this unit, or goes ahead of it.
     #[inline]
     pub fn apart(&self) -> &[Unit] {
         &self.apart
@@ -259,12 +267,16 @@ pub enum Cause {
     Departure,
 }
 
-/// The one exit of the engine for writes. Hands over a unit and those that follow it, while their slots are locked, and returns the
+/// The one exit of the engine for writes. Hands over a unit and those around it, while their slots are locked, and returns the
 /// feed's end.
 #[inline]
 pub(crate) fn propagate(engine: &Engine, slot: Option<Slot>, unit: &Unit, cause: Cause) -> u64 {
-    let mut end = engine.feed.append_caused(slot, unit, cause);
-    for unit in unit.apart() {
+    if unit.apart.is_empty() {
+        return engine.feed.append_caused(slot, unit, cause);
+    }
+    let (ahead, behind): (Vec<&Unit>, _) = unit.apart.iter().partition(|unit| unit.is_ahead);
+    let mut end = 0;
+    for unit in ahead.into_iter().chain([unit]).chain(behind) {
         end = engine.feed.append_caused(slot, unit, cause);
     }
     end

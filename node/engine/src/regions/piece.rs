@@ -101,6 +101,10 @@ pub(super) fn push(unit: &mut Unit, piece: &[u8]) {
     piece::push(unit, DB, piece);
 }
 
+pub(super) fn push_ahead(unit: &mut Unit, piece: &[u8]) {
+    unit.push_ahead(DB, &[b"PING", piece]);
+}
+
 /// Gives the other copies of a slot its whole ledger.
 pub(super) fn push_all(unit: &mut Unit, slot: Slot, own: &SlotLedger) {
     for piece in own.pieces(&head(slot.number())) {

@@ -18,6 +18,8 @@ use storage::{Collection, Entry, ValueRef};
 pub(super) const FORGOTTEN_MAX: usize = 2048;
 /// Room for notes that is kept for the next command.
 const KEPT: usize = 4096;
+/// Expired values beyond this go ahead of their unit, which may have 3 GiB.
+const PIECE_BYTES_MAX: usize = if cfg!(test) { 50_000 } else { 2 << 30 };
 
 impl Keys<'_> {
     /// Ends a command. `has_changed`: false if it has only met what had expired.
@@ -205,7 +207,9 @@ pub(super) fn conclude(
         Some(piece) => {
             piece.clear();
             piece.extend_from_slice(&piece::head(slot.number()));
-            own.take_changes(Some(piece));
+            for ahead in own.take_changes_within(piece, PIECE_BYTES_MAX) {
+                piece::push_ahead(unit, &ahead);
+            }
             piece::push(unit, piece);
         }
         None => own.take_changes(None),

@@ -1,11 +1,11 @@
 //! What expires in a cut-off region while another region prolongs it (R38).
 
-use super::histories::{History, seeds};
+use super::histories::{History, Rng, seeds};
 use super::maps::{number, sketch, split_time};
 use super::table::run_lines;
-use super::world::{World, region};
+use super::world::{Copy, Site, World, region};
 use crate::RegionSet;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What all regions had, what a region does in which `k` lives on, what a cut-off region does, and what `k` is then.
 /// `|` parts the lines of the first region into those before and after the other's. `WAIT` lets 100 ms pass.
@@ -34,6 +34,8 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("PFADD k a; EXPIREAT k 50", "PERSIST k | EXPIREAT k 900", "PFADD k b; WAIT; PFADD k c; EXPIREAT k 150; WAIT", "#abc until 900"),
     ("BF.ADD k a; EXPIREAT k 50", "PERSIST k", "BF.ADD k b; WAIT; BF.ADD k c", "bits=#abc"),
     ("HSET k f 100; HEXPIREAT k f 50", "HPERSIST k f", "HINCRBY k f 3; WAIT", "f=103"),
+    ("HSET k g 1; HSET k f 100; HEXPIREAT k f 50", "HEXPIREAT k f 900", "HINCRBY k f 3; WAIT", "f=103@900 g=1"),
+    ("HINCRBY k f 100; HEXPIREAT k f 50", "HEXPIREAT k f 900", "HINCRBY k f 3; WAIT", "f=103@900"),
     ("HSET k f 100; HEXPIREAT k f 50", "HINCRBY k f 20; HEXPIREAT k f 900", "HINCRBY k f 3; WAIT; HINCRBY k f 4", "f=127@900"),
     ("HSET k f a; HEXPIREAT k f 50", "HPERSIST k f | HEXPIREAT k f 900", "HSET k f b; HEXPIREAT k f 60; WAIT", "f=b@900"),
     ("HSET k f 1; HEXPIREAT k f 50", "HPERSIST k f", "HINCRBY k f 10; WAIT; HINCRBY k f 100; HEXPIREAT k f 900", "f=111@900"),
@@ -75,11 +77,19 @@ fn parted((before, here, there, _): &(&str, &str, &str, &str), forgets: bool) ->
     world
 }
 
+/// What `k` is once all links have worked.
+fn text_at_rest(world: &mut World) -> String {
+    world.settle(true);
+    world.numbers().into_iter().for_each(|at| world.expire(at));
+    world.settle(true);
+    world.agreed().text("k")
+}
+
 #[test]
 fn every_row_holds_whichever_way_its_records_take() {
     let mut wrong = Vec::new();
     for row in ROWS {
-        for variant in 0..12 {
+        for variant in 0..16 {
             let mut world = parted(row, variant % 2 == 1);
             match variant / 2 {
                 0 => _ = world.flow(0, 2, RegionSet::default()),
@@ -99,21 +109,224 @@ fn every_row_holds_whichever_way_its_records_take() {
                         world.flow(from, to, RegionSet::default());
                     }
                 }
+                5 | 6 => {
+                    // Region 1 is between the two, and has heard region 0 first.
+                    world.flow(0, 1, RegionSet::default());
+                    world.expire(1);
+                    let (first, second) = if variant / 2 == 5 { (0, 2) } else { (2, 0) };
+                    for _ in 0..2 {
+                        world.flow(2, 1, RegionSet::default());
+                        world.flow(1, first, RegionSet::default().with(region(second)));
+                        world.flow(first, 1, RegionSet::default());
+                        world.flow(1, second, RegionSet::default().with(region(first)));
+                        world.flow(0, 1, RegionSet::default());
+                    }
+                }
                 _ => {
                     world.replicate(2);
                     world.fail_over(2);
                 }
             }
-            world.settle(true);
-            world.numbers().into_iter().for_each(|at| world.expire(at));
-            world.settle(true);
-            let found = world.agreed().text("k");
+            let found = text_at_rest(&mut world);
             if found != row.3 {
                 wrong.push(format!("{row:?}, variant {variant}: {found}"));
             }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Links work for a moment, one at a time. Returns what has happened.
+fn flow_at_random(world: &mut World, rng: &mut Rng, flows_max: usize) -> String {
+    let mut steps = String::new();
+    for _ in 0..rng.below(flows_max + 1) {
+        let (from, to) = rng.pick(&world.pairs());
+        let detours = if rng.percent(50) { (0..3).map(region).collect() } else { RegionSet::default() };
+        if rng.percent(80) {
+            world.expire(to);
+        } else {
+            steps += "(late) ";
+        }
+        if rng.percent(25) {
+            // It crosses other batches.
+            if world.send(from, to, detours, usize::MAX) {
+                steps += &format!("{from}>{to}... ");
+            }
+        } else if world.flow(from, to, detours) {
+            steps += &format!("{from}>{to}{} ", if detours.is_empty() { "" } else { "*" });
+        }
+        if rng.percent(30) {
+            world.forget(to, usize::MAX);
+            world.write_sums(to, usize::MAX);
+            steps += &format!("({to} forgets) ");
+        }
+    }
+    steps
+}
+
+/// `story` returns what has gone wrong, and its steps. Of each fault the shortest history is printed.
+fn expect_none_wrong(seeds: impl Iterator<Item = u64>, story: impl Fn(u64) -> Option<(String, String)>) {
+    let mut wrong = BTreeMap::<_, Vec<_>>::new();
+    for seed in seeds {
+        if let Some((fault, steps)) = story(seed) {
+            wrong.entry(fault).or_default().push((steps.len(), seed, steps));
+        }
+    }
+    let text = |(fault, all): (_, &Vec<_>)| format!("{fault}, {} times: {:?}\n", all.len(), all.iter().min());
+    assert!(wrong.is_empty(), "{}", String::from_iter(wrong.iter().map(text)));
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn every_row_holds_while_links_return_in_any_order() {
+    expect_none_wrong(seeds(5000), |seed| {
+        let (row, mut rng) = (&ROWS[seed as usize % ROWS.len()], Rng::new(seed));
+        // A time that is far ahead looks like that of a wrong clock (R26).
+        let time = rng.pick(&["900", "90000"]);
+        let [before, here, there, expected] =
+            [row.0, row.1, row.2, row.3].map(|text| text.replace("900", time));
+        let mut world = parted(&(&before, &here, &there, &expected), rng.percent(50));
+        let steps = flow_at_random(&mut world, &mut rng, 12);
+        let found = text_at_rest(&mut world);
+        (found != expected).then(|| (format!("{row:?}: {found}"), steps))
+    });
+}
+
+/// Each addition to `k` has a bit of its own.
+struct Additions {
+    world: World,
+    rng: Rng,
+    /// The beginnings of the lines that add, and that set the time.
+    lines: (&'static str, &'static str),
+    next: u64,
+    expected: u64,
+    steps: String,
+}
+
+impl Additions {
+    fn run(&mut self, at: u8, line: &str, number: u64) {
+        run_lines(&mut self.world, at, &format!("{line} {number}"));
+        self.steps += &format!("[{at}: {line} {number}] ");
+    }
+    fn add(&mut self, at: u8) {
+        self.run(at, self.lines.0, self.next);
+        (self.expected, self.next) = (self.expected + self.next, self.next * 2);
+    }
+    fn flow(&mut self, flows_max: usize) {
+        self.steps += &flow_at_random(&mut self.world, &mut self.rng, flows_max);
+    }
+
+    /// Region 0 starts from a file, once region 1 has all that it has.
+    fn restore(&mut self, file: &Copy) {
+        let cut_off = std::mem::take(&mut self.world.cut_off);
+        for (from, to) in [(0, 1), (1, 0)].repeat(4) {
+            self.world.flow(from, to, RegionSet::default());
+        }
+        self.world.cut_off = cut_off;
+        // What has expired in region 1 may live on in region 0 alone.
+        if self.world.site(0).primary.maps.text("k") == self.world.site(1).primary.maps.text("k") {
+            self.world.restore(0, file);
+            self.steps += "[0 is restored] ";
+        }
+    }
+}
+
+/// A key or a field expires while one region is cut off. Another may have prolonged it, and all may make it anew.
+fn add_around_expiry(seed: u64, restores_max: usize) -> Option<(String, String)> {
+    let all = [
+        ("SADD k", "EXPIREAT k"),
+        ("INCRBY k", "EXPIREAT k"),
+        ("HINCRBY k f", "EXPIREAT k"),
+        ("HINCRBY k f", "HEXPIREAT k f"),
+    ];
+    let (lines, mut world) = (all[seed as usize % all.len()], World::new(3));
+    world.use_writers(seed);
+    world.settle(true);
+    let mut files = vec![world.site(0).primary.clone()];
+    let mut story =
+        Additions { world, rng: Rng::new(seed), lines, next: 1, expected: 0, steps: String::new() };
+    let [maker, away, prolonger] = [0; 3].map(|_| story.rng.pick(&[0, 1, 2]));
+    let (is_prolonged, far) = (story.rng.percent(70), story.rng.pick(&[900, 90_000]));
+    story.add(maker);
+    story.run(maker, lines.1, 50);
+    story.world.settle(story.rng.percent(50));
+    story.flow(3);
+    files.push(story.world.site(0).primary.clone());
+    let file = story.rng.pick(&files);
+    story.world.cut_off = RegionSet::default().with(region(away));
+    for step in 0..4 {
+        if step == 1 && is_prolonged {
+            story.run(prolonger, lines.1, far);
+        } else if story.rng.percent(40) {
+            let at = story.rng.pick(&[0, 1, 2]);
+            story.add(at);
+        }
+        story.flow(2);
+    }
+    story.world.now_ms += 100;
+    story.steps += &format!("[100 ms pass without {away}] ");
+    if !is_prolonged {
+        story.expected = 0;
+    }
+    let mut restores = 0;
+    for _ in 0..story.rng.below(16) {
+        let at = story.rng.pick(&[0, 1, 2]);
+        match story.rng.below(10) {
+            // Until its resync a restored region acts on old values.
+            0..4 if at == 0 && story.world.site(0).primary.slot.ledger.is_pending() => {}
+            0..3 => story.add(at),
+            3 => {
+                story.add(at);
+                story.run(at, lines.1, far);
+            }
+            4 | 5 if restores < restores_max => {
+                story.restore(&file);
+                restores += 1;
+            }
+            6 => story.world.cut_off = RegionSet::default().with(region(at)),
+            _ => story.world.cut_off = RegionSet::default(),
+        }
+        story.flow(5);
+    }
+    story.world.cut_off = RegionSet::default();
+    story.world.settle(true);
+    story.world.numbers().into_iter().for_each(|at| story.world.expire(at));
+    story.world.settle(true);
+    if restores > 0 && !story.world.resyncs().stopped.is_empty() {
+        // Both sides keep their data until an operator has chosen.
+        return None;
+    }
+    let sum = |site: &Site| -> u64 {
+        let items = site.primary.maps.0.values().flat_map(|entry| &entry.items);
+        items
+            .map(|(name, value)| {
+                number(if value.is_empty() { name } else { split_time(value).0 }).unwrap() as u64
+            })
+            .sum()
+    };
+    let (found, expected) = (Vec::from_iter(story.world.sites.values().map(sum)), story.expected);
+    let fault = match found[0] {
+        _ if found == [expected; 3] => return None,
+        first if found != [first; 3] => "the regions differ",
+        first if first & expected == first => "an addition is lost",
+        _ => "too much is left",
+    };
+    Some((
+        format!("{lines:?}, prolonged: {is_prolonged}: {fault}"),
+        format!("{}: {found:?}, not {expected}", story.steps),
+    ))
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn additions_around_an_expiry_count_once() {
+    expect_none_wrong(seeds(4000), |seed| add_around_expiry(seed, 0));
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
+    expect_none_wrong(seeds(4000), |seed| add_around_expiry(seed, 2));
 }
 
 #[test]

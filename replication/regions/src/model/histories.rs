@@ -13,6 +13,9 @@ use std::ops::Range;
 pub struct Rng(SplitMix);
 
 impl Rng {
+    pub fn new(seed: u64) -> Rng {
+        Rng(SplitMix(seed.wrapping_mul(0xD134_2543_DE82_EF95)))
+    }
     pub fn below(&mut self, bound: usize) -> usize {
         self.0.below(bound as u64) as usize
     }
@@ -72,7 +75,7 @@ impl Drop for History {
 impl History {
     /// `commands`: `None` for a random choice of them.
     pub fn new(seed: u64, commands: Option<&[&'static str]>) -> History {
-        let mut rng = Rng(SplitMix(seed.wrapping_mul(0xD134_2543_DE82_EF95)));
+        let mut rng = Rng::new(seed);
         let mut drawn = rng.pick(&[STRINGS, RANGES, SETS, HASHES, ZSETS, LISTS]).to_vec();
         for (more, chance) in [
             (STRINGS, 20),

@@ -107,7 +107,9 @@ impl Site {
     /// Ends a unit.
     fn stage(&mut self) {
         let mut piece = Vec::new();
-        self.primary.slot.take_changes(Some(&mut piece));
+        // Every second piece is too large for its unit.
+        let bytes_max = if self.pieces.len().is_multiple_of(2) { 0 } else { usize::MAX };
+        self.pieces.extend(self.primary.slot.take_changes_within(&mut piece, bytes_max));
         self.pieces.push(piece);
     }
 }

@@ -106,3 +106,32 @@ fn a_value_that_has_expired_unsent_counts_in_the_ledger_until_all_regions_have_i
     assert_eq!(world.run(0, "EXISTS k"), ":0\r\n");
     assert!(world.regions(1).totals().bytes < before + 10_000);
 }
+
+#[test]
+fn expired_values_that_are_too_large_for_one_unit_survive_a_failover_at_any_moment() {
+    for units in [0, 1, 2, 3, usize::MAX] {
+        let mut world = World::new(2);
+        run_all(&mut world, 0, "RPUSH k first; PEXPIRE k 50");
+        world.settle("before");
+        for number in 0..25 {
+            world.run(1, &format!("RPUSH k {number}{}", "v".repeat(100_000)));
+        }
+        let expected = world.run(1, "LRANGE k 0 -1");
+        world.sites[1].replicate();
+        run_all(&mut world, 0, "PERSIST k");
+        world.wait(100);
+        assert_eq!(world.run(1, "EXISTS k"), ":0\r\n");
+        let mut commands = world.sites[1].primary.stream.commands.lock().unwrap();
+        // Three pieces go ahead of the unit, which has the DEL and a small piece.
+        assert_eq!(
+            Vec::from_iter(commands.iter().map(|own| own.len() > 50_000)),
+            [true, true, true, false, false]
+        );
+        commands.truncate(units);
+        drop(commands);
+        world.fail_over(1);
+        world.runner(1).expire_cycle();
+        world.settle("after");
+        assert!(world.run(0, "LRANGE k 0 -1") == expected, "after {units} units");
+    }
+}

@@ -1,0 +1,87 @@
+//! An item that has run out in one region goes on where another region has given it a later time (R21, R38).
+//!
+//! Its expiry then counts as not having happened: it takes no increments, and what it has kept is merged. Each region that has both states
+//! comes to the same result, so none has to wait for the one that has set the time.
+
+use crate::address::Address;
+use crate::expired::Unsent;
+use crate::item::Item;
+use crate::receive::Merge;
+use crate::timed::{retimed, value_ms};
+use crate::{Kind, Stamp};
+
+impl Merge<'_> {
+    /// `None`: neither state outlives the other.
+    #[inline]
+    pub(crate) fn merge_prolonged(
+        &mut self,
+        address: Address<'_>,
+        kind: Kind,
+        own: &Item,
+        other: &Item,
+    ) -> Option<Item> {
+        if self.outlives(kind, own, other) {
+            Some(self.undo_expiry(address, kind, own, other))
+        } else if self.outlives(kind, other, own) {
+            Some(self.undo_expiry(address, kind, other, own))
+        } else {
+            None
+        }
+    }
+
+    /// `ended` has run out, and increments may have made it anew since.
+    fn outlives(&self, kind: Kind, living: &Item, ended: &Item) -> bool {
+        if !living.version.is_retimed() || !self.write.ledger.has_writers() {
+            return false;
+        }
+        let cut = self.cut();
+        let is_prolonged = match ended.version.is_retimed() {
+            true if ended.born > living.born => {
+                let old_time = self.unsent_of(ended).map_or(cut, |unsent| unsent.item.version.stamp);
+                let time = living.value.as_ref().and_then(|value| self.write.values.time_of(kind, value));
+                (living.version.stamp > old_time || living.version > ended.version)
+                    && time.is_none_or(|at_ms| at_ms > ended.born.time().0)
+            }
+            true => false,
+            false => ended.is_removed_by_expiry() && living.version > ended.version,
+        };
+        let is_same_item = match living.born {
+            born if born > cut => ended.has_taken(born),
+            _ => self.unsent_of(ended).is_none_or(|unsent| is_older(living, unsent)),
+        };
+        is_prolonged && is_same_item
+    }
+
+    #[cold]
+    fn undo_expiry(&mut self, address: Address<'_>, kind: Kind, living: &Item, ended: &Item) -> Item {
+        let mut item = living.clone();
+        if let Some(unsent) = self.unsent_of(ended).filter(|unsent| is_older(living, unsent)) {
+            let twice = self.merge_prolonged(address, kind, &item, &unsent.item);
+            item = twice.unwrap_or_else(|| self.merge_states(address, kind, item, &unsent.item));
+        }
+        item.join_totals_behind(ended, self.cut());
+        item.changes.join(&ended.changes);
+        if ended.version > item.version {
+            // The item that was made anew has the later time. Any value is later than the one that it lacks.
+            let (value, timed) = (item.value.as_deref(), ended.value.as_deref().unwrap_or_default());
+            item.value = Some(self.write.values.with_time_of(kind, value, timed));
+            item.version = retimed(ended.version.stamp, Some(value_ms(item.version).unwrap_or(0)));
+            item.changes.set(self.write.me, self.write.stamp());
+        }
+        item
+    }
+
+    fn unsent_of<'i>(&self, ended: &'i Item) -> Option<&'i Unsent> {
+        ended.unsent.as_deref().filter(|unsent| unsent.is_news(self.cut()))
+    }
+
+    pub(crate) fn cut(&self) -> Stamp {
+        self.senders_cut.max(self.write.ledger.cut())
+    }
+}
+
+/// Whether an item was there before something has expired.
+fn is_older(item: &Item, unsent: &Unsent) -> bool {
+    let due = unsent.at.time();
+    item.born.time() < due && (unsent.item.counter.is_none() || value_ms(item.version) < Some(due.0))
+}
