@@ -416,6 +416,7 @@ impl Session {
             is_asking: self.is_asking,
             is_no_touch: self.is_no_touch,
             is_import_source: self.is_import_source,
+            is_from_region: self.is_from_region,
             is_primary_link: self.is_primary_link,
             importing: self.importing.clone(),
             face: self.face,
