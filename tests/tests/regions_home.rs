@@ -333,6 +333,33 @@ fn a_counter_stays_exact_while_its_home_moves_between_clusters() {
 }
 
 #[test]
+fn a_client_that_is_blocked_in_the_former_home_follows_it() {
+    let [eu, us] = pair();
+    let (mut client, mut forwarded) = (eu.client(), us.client());
+    client.send(&["BLPOP", "eu:jobs", "0"]).unwrap();
+    forwarded.send(&["BLPOP", "eu:jobs", "0"]).unwrap();
+    eventually("they wait", || eu.client().info("blocked_clients") == "2");
+    [&us, &eu].iter().for_each(|server| set_homes(server, "eu:* us us:* us"));
+    assert_eq!(forwarded.receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+    eventually("it waits in the new home", || us.client().info("blocked_clients") == "1");
+    us.client().ok("RPUSH eu:jobs first");
+    assert_eq!(us.run("LPOP eu:jobs"), "(nil)");
+    assert!(client.receive_text().contains("first"));
+}
+
+#[test]
+fn a_client_that_was_blocked_before_its_key_had_a_home_pops_there() {
+    let [eu, us] = pair();
+    let mut client = eu.client();
+    client.send(&["BLPOP", "jobs", "0"]).unwrap();
+    eventually("it waits", || eu.client().info("blocked_clients") == "1");
+    [&us, &eu].iter().for_each(|server| set_homes(server, "jobs us"));
+    us.client().ok("RPUSH jobs first");
+    assert!(client.receive_text().contains("first"));
+    assert!(us.info("cmdstat_blpop").starts_with("calls=1"));
+}
+
+#[test]
 fn a_new_home_says_what_it_waits_for() {
     let [eu, us] = pair();
     ["REGION PAUSE us", "INCR eu:n"].iter().for_each(|line| _ = eu.client().ok(line));

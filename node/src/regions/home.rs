@@ -225,6 +225,8 @@ impl<E: Env> Trip<'_, E> {
             Some(home) => self.errand.home = home.into(),
             // Its home is that of the watched keys.
             None if self.terms.purpose == (Purpose::Transaction { is_watched: true }) => {}
+            // Workers that would exit on an error connect again.
+            None if self.wait().is_some() => return Err(Failure::Lost("it has been replaced".into())),
             None => return Err(Failure::Down("has been replaced meanwhile. Send the command again".into())),
         }
         Ok(())

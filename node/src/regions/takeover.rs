@@ -13,6 +13,8 @@ use crate::env::Env;
 use crate::peer::Connection;
 use crate::peer::primaries::field;
 use crate::shared::Shared;
+use engine::keys::waiters::SlotWaiters;
+use engine::regions::home::has_moved;
 use engine::regions::takeover::Change;
 use futures_util::future::join_all;
 use proto::resp::Value;
@@ -237,7 +239,22 @@ pub(crate) async fn drain<E: Env>(shared: &Shared<E>, region: Region) -> bool {
     // A batch of commands that has begun before has the former `region-home`.
     shared.state.hints_changed.fetch_add(1, Ordering::Release);
     drop(closed);
+    send_waiters_home(shared).await;
     let since = shared.env.now().mono;
     wait::until_region_has(shared, region, since, DRAIN_MAX).await;
     shared.regions.with_peer(region, |peer| peer.has_all_before(since))
+}
+
+/// Has the clients that are blocked on keys of another home run their commands again.
+async fn send_waiters_home<E: Env>(shared: &Shared<E>) {
+    let settings = shared.settings();
+    for slot in Slot::all() {
+        let guard = shared.lock_in_turn(slot).await;
+        let side = guard.state().side.as_ref().and_then(|side| side.downcast_ref::<SlotWaiters>());
+        for waiter in side.into_iter().flat_map(SlotWaiters::waiters) {
+            if has_moved(&shared.engine, &settings.engine, waiter) {
+                waiter.ask_again();
+            }
+        }
+    }
 }

@@ -130,6 +130,9 @@ fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt 
     if keys.may_lack_keys() && keys.recall_for(waiter.spec, &args, false).is_some() {
         return Attempt::Retry;
     }
+    if crate::regions::home::has_moved(keys.engine, keys.settings, waiter) {
+        return Attempt::Retry;
+    }
     if !waiter.begin_serving() {
         return Attempt::Nothing;
     }

@@ -10,6 +10,7 @@ use crate::execute::admission::{admit, route};
 use crate::execute::outcome::Outcome;
 use crate::execute::session::{Face, ReplyMode};
 use crate::execute::transaction;
+use crate::keys::waiters::Waiter;
 use crate::script::cache::parse_sha;
 use crate::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use crate::{Args, Engine, Error, ExecContext, Session, Settings, Spec, script};
@@ -91,6 +92,20 @@ pub(crate) fn refuse_abroad(
         )),
         false => Ok(()),
     }
+}
+
+/// Whether a client has begun to wait before the home of its keys has moved. Its command has to run again, to go there.
+#[doc(hidden)]
+#[inline]
+pub fn has_moved(engine: &Engine, settings: &Settings, waiter: &Waiter) -> bool {
+    if settings.region_homes.is_empty() || !waiter.spec.has(flag::WRITE) {
+        return false;
+    }
+    let args = Vec::from_iter(waiter.args().iter().map(Vec::as_slice));
+    waiter.spec.key_positions(&args).unwrap_or_default().into_iter().any(|at| {
+        is_abroad(engine, settings, args[at])
+            || takeover::is_any(engine) && takeover::delay_of(engine, settings, args[at]).is_some()
+    })
 }
 
 fn is_exempt(session: &Session, spec: &Spec) -> bool {
