@@ -36,10 +36,10 @@ impl Unsent {
     }
 
     /// Merges a later write of a counter. Once that is merged with the removal, it seems to have seen the increments that have expired.
-    fn with(mut self: Box<Unsent>, state: &Item) -> Box<Unsent> {
+    fn with(mut self: Box<Unsent>, state: &Item, kind: Kind, values: &dyn Values) -> Box<Unsent> {
         let is_later = state.version.is_revived() || value_ms(state.version) > value_ms(self.item.version);
         if self.item.counter.is_some() && is_later && !state.version.is_removed() {
-            self.merge_item(state);
+            self.merge_state(state, kind, values);
         }
         self
     }
@@ -51,24 +51,22 @@ impl Unsent {
             || state.version.is_retimed() && value_ms(state.version) <= value_ms(self.item.version)
     }
 
-    /// A revival that has no value of its own leaves a sum (R25), whose increments stay taken.
-    fn merge_item(&mut self, state: &Item) {
-        let sum = self.item.value.as_ref().xor(state.value.as_ref()).cloned();
-        self.item.merge(state);
-        if self.item.version.is_revived() && !self.item.version.is_removed() && !self.item.is_written {
-            (self.item.is_written, self.item.value) = (sum.is_some(), sum);
-        }
-    }
-
     fn merge_state(&mut self, state: &Item, kind: Kind, values: &dyn Values) {
         let both = self.item.value.as_ref().zip(state.value.as_ref());
         let union = both.and_then(|(own, other)| values.union(kind, own, other));
         if !self.item.join_sum(state, kind, values) {
-            self.merge_item(state);
+            let sum = self.item.sum_below_revival(state).or_else(|| state.sum_below_revival(&self.item));
+            self.item.merge(state);
+            self.item.set_sum(sum);
         }
         if union.is_some() {
             self.item.value = union;
         }
+    }
+
+    fn add_write(&mut self, write: &Item, kind: Kind, values: &dyn Values) {
+        self.merge_state(write, kind, values);
+        self.last = self.last.max(write.changes.greatest());
     }
 
     fn merge(&mut self, other: &Unsent, kind: Kind, values: &dyn Values) {
@@ -81,6 +79,20 @@ impl Unsent {
 }
 
 impl Item {
+    /// Its sum (R25), if a merge with this revival would drop that, and leave the increments in it taken.
+    fn sum_below_revival(&self, revival: &Item) -> Option<Vec<u8>> {
+        let wins =
+            revival.version > self.version && revival.version.is_revived() && !revival.version.is_removed();
+        let has_more = self.has_seen_more_than(revival) && !revival.has_seen_more_than(self);
+        let is_dropped = wins && (has_more && !revival.version.is_retimed() || !revival.is_written);
+        self.value.as_ref().filter(|_| is_dropped).cloned()
+    }
+    fn set_sum(&mut self, sum: Option<Vec<u8>>) {
+        if sum.is_some() && !self.version.is_removed() {
+            (self.is_written, self.value) = (true, sum);
+        }
+    }
+
     /// Drops the kept state if all regions have had it, if the item is back with all of it or is deleted, or if it is too large beside a later value.
     pub(crate) fn drop_needless_unsent(&mut self, cut: Stamp) {
         let Some(unsent) = &self.unsent else { return };
@@ -100,7 +112,7 @@ impl Item {
 impl Write<'_> {
     /// Before [`Write::expire`], while the keyspace still has the key. Returns the bytes of the values that it keeps.
     pub fn keep_unsent(&mut self, key: &[u8]) -> usize {
-        let Some(kind) = self.values.kind(key) else { return 0 };
+        let Some(kind) = self.values.kind(key).filter(|kind| !self.values.has_home(*kind)) else { return 0 };
         let live = Vec::from_iter(self.ledger.live_items(key, kind).map(|(own, _)| OwnedAddress::new(own)));
         let (key_time, mut bytes) = (self.time_of_expiry(key), 0);
         for address in live {
@@ -177,15 +189,17 @@ impl Merge<'_> {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
+        let sum = own.sum_below_revival(&unsent.item).filter(|_| own.has_seen_more_than(&unsent.item));
         *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
+        own.set_sum(sum.filter(|_| own.version == unsent.item.version));
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
             self.unite(kind, own, other, more.chain(&other.value));
         } else {
-            self.keep_sum(kind, own, other);
+            self.keep_sum(address.key, kind, own, other);
         }
-        // The region that has set the time has the last word.
-        if self.has_set_time(address.key) || unsent.key_time.is_none() {
+        // The region that has set the time has the last word, unless it may have lost the key.
+        if self.has_set_time(address.key) && !self.write.ledger.is_pending() || unsent.key_time.is_none() {
             kept
         } else {
             self.join_unsent(kind, (own, kept), (other, sent))
@@ -196,22 +210,30 @@ impl Merge<'_> {
     fn join_unsent(
         &self,
         kind: Kind,
-        (own, kept): (&Item, Option<Box<Unsent>>),
+        (own, mut kept): (&Item, Option<Box<Unsent>>),
         (other, sent): (&Item, Option<&Unsent>),
     ) -> Option<Box<Unsent>> {
-        let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other)) };
-        // The removal takes a write that it has not seen.
-        let is_taken = own.is_written
-            && !own.version.is_removed()
-            && own.version < other.version
-            && !other.version.is_retimed();
-        if is_taken && self.has_missed(other, own) && (kept.is_none() || own.counter.is_none()) {
-            all.merge_state(own, kind, self.write.values);
-            all.last = all.last.max(own.changes.greatest());
+        let values = &*self.write.values;
+        if let Some(kept) = kept.as_mut().filter(|_| other.counter.is_none() && self.takes_unseen(own, other))
+        {
+            kept.add_write(other, kind, values);
         }
-        let Some(mut kept) = kept else { return Some(all.with(own)) };
-        kept.merge(&all, kind, self.write.values);
+        let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other, kind, values)) };
+        if self.takes_unseen(other, own) && (kept.is_none() || own.counter.is_none()) {
+            all.add_write(own, kind, values);
+        }
+        let Some(mut kept) = kept else { return Some(all.with(own, kind, values)) };
+        kept.merge(&all, kind, values);
         Some(kept)
+    }
+
+    /// Whether the state that has expired hides a write which it has not seen.
+    fn takes_unseen(&self, expired: &Item, write: &Item) -> bool {
+        write.is_written
+            && !write.version.is_removed()
+            && write.version < expired.version
+            && !expired.version.is_retimed()
+            && self.has_missed(expired, write)
     }
 
     /// Gives a sketch the elements of some others. One that was made anew lacks what had expired, so it must not win as it is.
@@ -238,9 +260,18 @@ impl Merge<'_> {
 
     /// Writes the sum of a counter whose increments `other` would take without a removal that this region refuses. That is one with a
     /// lower version, or the revival in a region that has made the key anew.
-    fn keep_sum(&mut self, kind: Kind, own: &mut Item, other: &Item) {
+    fn keep_sum(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
         let is_taken = match other.version > own.version {
-            true => other.version.is_revived(),
+            true => {
+                // A region that only stands in takes the correction of a revival.
+                let is_correction = own.version.is_revived()
+                    && own.version.stamp == other.version.stamp
+                    && own.version.turns < other.version.turns;
+                let may_insist = !is_correction || self.has_set_time(key);
+                other.version.is_revived()
+                    && may_insist
+                    && self.write.shown(kind, &own.as_seen_by(other)) != other.value
+            }
             false => !own.version.is_removed() && other.has_seen_more_than(own),
         };
         if is_taken {

@@ -320,8 +320,11 @@ impl Item {
             self.value.clone_from(&other.value);
             self.born = other.born;
         } else if other.version == self.version {
-            // A restored region may repeat its revival, without the increments that are in the first.
-            if self.version.is_revived() && !self.version.is_removed() && !self.is_written && other.is_written
+            // A restored region may repeat its revival, and an expired one may have got a sum. The value with more increments stays.
+            if self.version.is_revived()
+                && !self.version.is_removed()
+                && other.is_written
+                && (!self.is_written || other.has_seen_more_than(self) && !self.has_seen_more_than(other))
             {
                 (self.value, self.is_written) = (other.value.clone(), true);
             }

@@ -78,6 +78,12 @@ impl Lineage {
         self.writer(id).map_or(Stamp::default(), |writer| writer.from)
     }
 
+    /// The writer has made no change up to here.
+    pub fn raise_start(&mut self, id: WriterId, from: Stamp) {
+        let writer = self.entry(id);
+        writer.from = writer.from.max(from);
+    }
+
     /// The slot has all changes of a writer up to here.
     pub fn advance(&mut self, id: WriterId, until: Stamp) {
         let writer = self.entry(id);

@@ -24,11 +24,13 @@ pub(crate) struct Progress {
     cut: Stamp,
     /// It has changed since the slot's other copies were told.
     pub has_moved: bool,
-    /// This process, once it has begun to write (R34). It is not stored, nor are the next two.
+    /// This process, once it has begun to write (R34). It is not stored, nor are the next three.
     writer: WriterId,
     is_pending: bool,
     /// That writer has given the stamp `given`.
     has_given: bool,
+    /// The least stamp that it has made.
+    least_made: Option<Stamp>,
     /// `None`: the slot follows R28 and R30 instead, for the sake of an older release.
     pub writers: Option<Box<Writers>>,
     /// The slot's other copies have not been told of a change of them.
@@ -63,10 +65,25 @@ impl Progress {
         let mut stamp = self.clock.next(me, now);
         if !self.has_given || stamp != self.given.plus(1) {
             stamp = stamp.plus(self.writer.offset());
+            self.note_made(stamp);
         }
         self.observe(stamp);
         (self.given, self.has_given) = (stamp, true);
         stamp
+    }
+    /// The writer's first stamp above another, which may be below the clock.
+    pub fn stamp_above(&mut self, me: Region, other: Stamp) -> Stamp {
+        let stamp = other.next(me, WallMs(0)).plus(self.writer.offset());
+        self.note_made(stamp);
+        self.observe(stamp);
+        stamp
+    }
+    pub fn note_made(&mut self, stamp: Stamp) {
+        self.least_made = Some(self.least_made.map_or(stamp, |least| least.min(stamp)));
+    }
+    /// All stamps of the writer are above this one.
+    pub fn below_writer(&self) -> Stamp {
+        self.least_made.map_or(self.clock, |least| Stamp::from_bits(least.to_bits().saturating_sub(1)))
     }
     pub fn observe(&mut self, stamp: Stamp) {
         if stamp != Stamp::default() {
@@ -82,7 +99,7 @@ impl Progress {
     }
     /// A new writer trusts no report that it has inherited: the process that has sent it may have been replaced.
     pub fn begin(&mut self, writer: WriterId) {
-        (self.writer, self.is_pending, self.has_given) = (writer, true, false);
+        (self.writer, self.is_pending, self.has_given, self.least_made) = (writer, true, false, None);
         self.take_cut(self.cut);
     }
     pub fn confirm(&mut self) {
@@ -248,6 +265,7 @@ impl Progress {
     /// The slot's stamps were given anew, and this is the last (R27).
     pub fn set_back(&mut self, last: Stamp) {
         (self.clock, self.given, self.inherited) = (last.closed(), last.closed(), last.closed());
+        self.least_made = Some(Stamp::default());
     }
 
     /// For a copy of the slot in a new region. `source` has made it.

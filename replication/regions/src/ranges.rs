@@ -384,7 +384,7 @@ impl Merge<'_> {
         // A value that the cut has passed has the ranges that it has passed too. Later ones on top of these may be forgotten.
         // So may a removal that has hidden them, in the region that has sent the value.
         let cut = if is_replaced { ledger.cut().max(self.senders_cut) } else { ledger.cut() };
-        let is_due = |patch: &Patch<'_>| is_visible(patch) && time.max(patch.item.version.stamp) > cut;
+        let is_due = |patch: &Patch<'_>| is_visible(patch) && time.max(top_of(&patch.item)) > cut;
         let mut due: Vec<Patch<'_>> = match is_replaced {
             true => ledger.ranges(key, kind, b"").filter(is_due).collect(),
             false => taken.iter().filter_map(|bits| ledger.range(key, kind, *bits)).filter(is_due).collect(),

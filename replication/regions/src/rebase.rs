@@ -27,10 +27,13 @@ struct SentKey<'a> {
     items: BTreeMap<&'a [u8], Vec<u8>>,
     expiry_ms: Option<i64>,
     records: BTreeMap<(Part, &'a [u8]), &'a Item>,
+    /// One of these is a removal by expiry.
+    has_expiries: bool,
 }
 
 /// Tells the records of this slot that the sender lacks from those that it has had.
 struct Sieve<'a> {
+    me: Region,
     own: &'a History,
     theirs: &'a History,
     /// What is not known counts as had.
@@ -49,7 +52,8 @@ impl RegionLedger {
     ) -> Result<Received, ResyncRefusal> {
         let (me, full) = (members.me, resync.full.as_ref().expect("it is full"));
         let yields = self.progress.writers.as_ref().is_some_and(|own| own.yields_to.contains(resync.from));
-        let sieve = Sieve { own: history, theirs: &resync.history, yields };
+        let held = self.with_exact_start(history, me);
+        let sieve = Sieve { me, own: &held, theirs: &resync.history, yields };
         let (mut sent, mut news) = (sent_keys(resync, values), BTreeMap::new());
         for (key, records) in self.records_by_key(values) {
             let theirs = sent.get(&key[..]);
@@ -60,7 +64,7 @@ impl RegionLedger {
             }
         }
         // Nothing is refused from here on.
-        let refused = take_refused_expiries(&mut sent);
+        let refused = take_refused_expiries(&mut sent, resync.history.cut);
         let is_kept = |key: &[u8]| {
             full.lacks(key) && !is_made_anew(news.get(key))
                 || news.get(key).is_some_and(|own| is_prolonged((own, values.kind(key)), sent.get(key)))
@@ -95,7 +99,7 @@ impl RegionLedger {
                 self.write(values, me, now).recall(key);
             }
         }
-        let (mut incoming, clock) = (Vec::new(), self.progress.clock());
+        let (mut incoming, mut own_news, clock) = (Vec::new(), Vec::new(), self.progress.clock());
         for (address, item) in &resync.records {
             match kept.contains(address.get().key) || refused.contains(address) {
                 true if item.changes.iter().next().is_some() => {
@@ -119,19 +123,32 @@ impl RegionLedger {
             for (address, item) in self.lifted(records, sent.get(&key[..]), resync, (values, me)) {
                 match kept.contains(&key) {
                     true => self.restore(Some(self.progress.clock()), address.get(), item),
-                    false => incoming.push((address, item)),
+                    false => own_news.push((address, item)),
                 }
             }
         }
-        let mut records = Vec::from_iter(incoming.iter().map(|(address, item)| (address.get(), item)));
-        let received = self.merge(values, me, &mut records, history.cut, now);
+        // Both may have a state of the same item, and one merge takes only one.
+        let mut received = Received { has_written: true, ..Received::default() };
+        for records in [incoming, own_news] {
+            let mut records = Vec::from_iter(records.iter().map(|(address, item)| (address.get(), item)));
+            let more = self.merge(values, me, &mut records, history.cut, now);
+            received.conflicts.extend(more.conflicts);
+            received.revived += more.revived;
+        }
         self.repeat_changes_of(forked, me);
         let writers = self.writers_mut();
         (writers.lacks_keys, writers.fully_synced) =
             (!full.evicted.is_empty() || !full.recalled.is_empty(), writers.fully_synced.with(resync.from));
         // Another region may have got a change of this writer that was dropped here. Its next resync brings that back.
         writers.synced = RegionSet::default();
-        Ok(Received { has_written: true, ..received })
+        Ok(received)
+    }
+
+    /// Another region's resync may have brought changes that a former writer has made since the file. They are none of this writer's.
+    fn with_exact_start(&self, history: &History, me: Region) -> History {
+        let mut history = history.clone();
+        history.lineages.entry(me).raise_start(self.progress.writer(), self.progress.below_writer());
+        history
     }
 
     fn records_by_key(&self, values: &dyn Values) -> BTreeMap<Vec<u8>, OwnRecords> {
@@ -230,8 +247,7 @@ impl RegionLedger {
         } else if version.is_removed() {
             Version { stamp: version.stamp.max(cut), ..version }
         } else if version.stamp <= resync.has_all {
-            let stamp = resync.has_all.next(me, WallMs(0)).plus(self.progress.writer().offset());
-            self.progress.observe(stamp);
+            let stamp = self.progress.stamp_above(me, resync.has_all);
             Version { stamp, turns: if version.is_retimed() { version.turns } else { 0 }, reviver: Some(me) }
         } else {
             version
@@ -240,6 +256,7 @@ impl RegionLedger {
 
     /// Before a partial resync. Another region may have a later cut than its sender.
     pub(crate) fn lift_late_writes(&mut self, history: &History, resync: &Resync, me: Region) {
+        let history = &self.with_exact_start(history, me);
         let is_late = |address: &Address<'_>, item: &Item| {
             matches!(address.part, Part::Item(Kind::Collection(_)) | Part::Range(_))
                 && item.is_written
@@ -280,7 +297,7 @@ impl Version {
 }
 
 impl Item {
-    fn is_lifted(&self) -> bool {
+    pub(crate) fn is_lifted(&self) -> bool {
         let Version { stamp, reviver, .. } = self.version;
         !self.version.is_removed()
             && reviver == Some(stamp.region())
@@ -293,14 +310,13 @@ impl Merge<'_> {
     /// A clear takes all writes up to its cut, since all regions had them. That does not hold for those of a pending writer.
     pub(crate) fn lift_above(&mut self, clear: &Item, item: &mut Item) {
         let (ledger, me) = (&mut *self.write.ledger, self.write.me);
-        let (written, id) = (item.version.stamp, ledger.progress.writer());
+        let written = item.version.stamp;
         let is_own = ledger.is_pending()
             && item.is_written
             && written.region() == me
             && written > ledger.writer_start();
         if is_own && item.version < clear.version {
-            let stamp = clear.version.stamp.next(me, WallMs(0)).plus(id.offset());
-            ledger.progress.observe(stamp);
+            let stamp = ledger.progress.stamp_above(me, clear.version.stamp);
             let turns = if item.version.is_retimed() { item.version.turns } else { 0 };
             Version { stamp, turns, reviver: Some(me) }.give_to(item, self.write.stamp());
         }
@@ -334,6 +350,7 @@ fn sent_keys<'a>(resync: &'a Resync, values: &dyn Values) -> BTreeMap<&'a [u8], 
         let sent = keys.entry(key).or_default();
         if has_record {
             sent.records.insert((part, name), item);
+            sent.has_expiries |= item.is_removed_by_expiry();
         }
         match part {
             Part::Expiry if !has_record => sent.expiry_ms = decode_expiry(item.value.as_deref()),
@@ -350,7 +367,7 @@ fn sent_keys<'a>(resync: &'a Resync, values: &dyn Values) -> BTreeMap<&'a [u8], 
 }
 
 /// Takes out the items that have expired unsent although their key was prolonged. They are merged as those of a batch (R38).
-fn take_refused_expiries(sent: &mut BTreeMap<&[u8], SentKey<'_>>) -> BTreeSet<OwnedAddress> {
+fn take_refused_expiries(sent: &mut BTreeMap<&[u8], SentKey<'_>>, cut: Stamp) -> BTreeSet<OwnedAddress> {
     let mut refused = BTreeSet::new();
     for (key, theirs) in sent {
         let Some(time) = theirs.records.get(&(Part::Expiry, &b""[..])) else { continue };
@@ -360,7 +377,8 @@ fn take_refused_expiries(sent: &mut BTreeMap<&[u8], SentKey<'_>>) -> BTreeSet<Ow
             else {
                 continue;
             };
-            if unsent.key_time.is_some_and(|known| time.version.stamp > known)
+            if unsent.is_news(cut)
+                && unsent.key_time.is_some_and(|known| time.version.stamp > known)
                 && !theirs.is_made_since(unsent)
             {
                 refused.insert(OwnedAddress::new(Address { key, part: *part, name }));
@@ -459,8 +477,11 @@ impl Sieve<'_> {
                 Part::Range(_) => top_of(&item) < whole_time,
                 Part::Expiry => item.version.is_removed() && lives_there && !is_replaced,
                 // The same holds for an item with a time of its own.
-                Part::Item(Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
-                    theirs.items.contains_key(name) && self.of(item.version.stamp) != Presence::Missing
+                Part::Item(kind @ Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
+                    let lives =
+                        |value: &Vec<u8>| values.time_of(kind, value).is_none_or(|at_ms| at_ms > now.0);
+                    theirs.items.get(name).is_some_and(lives)
+                        && self.of(item.version.stamp) != Presence::Missing
                 }
                 _ if item.expired == Some(RECALL) => false,
                 _ => item.version.is_removed() && lives_there && is_by_old_time(&item),
@@ -502,7 +523,7 @@ impl Sieve<'_> {
         let is_new = !is_void
             && match self.of_version(item) {
                 Presence::Missing => true,
-                Presence::Present => is_raised,
+                Presence::Present => is_raised || self.is_revival_on_its_way(item, theirs),
                 Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,
                 Presence::Unknown if theirs.shows(address, item) => false,
                 Presence::Unknown => return None,
@@ -584,6 +605,16 @@ impl Sieve<'_> {
         }
         item.counter = (new.totals != no_totals).then(|| Box::new(new));
         Some(())
+    }
+
+    /// Whether a third region has refused an expiry of the sender, which has yet to hear of that.
+    fn is_revival_on_its_way(&self, item: &Item, theirs: &SentKey<'_>) -> bool {
+        let reviver = item
+            .version
+            .reviver
+            .filter(|by| *by != self.me && item.version.is_revived() && !item.version.is_retimed());
+        reviver.and_then(|by| item.changes.get(by)).is_some_and(|change| self.of(change) == Presence::Missing)
+            && theirs.has_expiries
     }
 
     fn of_version(&self, item: &Item) -> Presence {

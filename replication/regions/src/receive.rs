@@ -250,6 +250,7 @@ impl Merge<'_> {
         if own.unsent.is_some() || other.unsent.is_some() {
             own.unsent = self.take_unsent(address, kind, &mut own, other);
         }
+        self.complete_revival(address.key, kind, &mut own, other);
         let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
         let mut merged = self.merge_states(address, kind, own, other);
         merged.drop_needless_unsent(self.write.ledger.cut());
@@ -323,6 +324,7 @@ impl Merge<'_> {
                 let known = removal.expired.filter(|_| removal.is_removed_by_expiry());
                 self.has_prolonged(key, removal)
                     || known.is_some_and(|known| self.stands_in(key, (own, removal), known))
+                    || own.counter.is_none() && self.is_of_former_key(key, removal)
             }
         };
         // Increments on top of a removal are on their way to the region that recalls the key.
@@ -341,7 +343,14 @@ impl Merge<'_> {
             let version = removal.version.revived(self.write.me);
             if is_patched {
                 let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
-                own.write(Version::written(stamp), shown, stamp);
+                // It must not win against a later write that has not arrived yet.
+                let last =
+                    self.write.ledger.newest_range(key, kind).max(time_of(own)).max(removal.version.stamp);
+                let time = match self.write.ledger.has_writers() {
+                    true => self.write.ledger.progress.stamp_above(self.write.me, last),
+                    false => stamp,
+                };
+                own.write(Version::written(time), shown, stamp);
             } else if removal.expired == Some(RECALL) {
                 // A recall takes no increments.
                 own.version = version;
@@ -369,9 +378,11 @@ impl Merge<'_> {
         let is_unseen =
             lost > winner.changes.of(lost.region()).max(self.senders_cut).max(self.write.ledger.cut());
         if !is_unseen {
-            let lacks_own =
-                other.version > own.version && self.is_made_after_refused_expiry(address.key, kind, other);
-            return lacks_own.then(|| self.write.values.union(kind, kept, dropped)).flatten();
+            let lacks_expired = match other.version > own.version {
+                true => self.is_made_after_refused_expiry(address.key, kind, other),
+                false => self.is_made_before_revival(address.key, kind, own, other),
+            };
+            return lacks_expired.then(|| self.write.values.union(kind, kept, dropped)).flatten();
         }
         let union = self.write.values.union(kind, kept, dropped);
         if union.is_none() {
@@ -418,7 +429,7 @@ impl Merge<'_> {
         let cut = self.senders_cut.max(self.write.ledger.cut());
         self.write.ledger.change(Address::clear(key, kind), |own| {
             // A clear that the sender has forgotten says nothing of the items that it means now (R33).
-            if own.changes.greatest() <= cut && clear.version > own.version {
+            if own.made_at() <= cut && clear.version > own.version {
                 own.expired = clear.expired;
             }
             own.merge(clear);

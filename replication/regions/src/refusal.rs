@@ -51,7 +51,7 @@ impl Merge<'_> {
         // A resync brings a key back together with its removals.
         let is_here = self.write.values.kind(key).is_some() || self.write.ledger.is_pending();
         let is_plain = own.counter.is_none() && other.counter.is_none() && is_here;
-        (is_plain || own.version.is_revived()) && self.has_later_time(key, known)
+        (is_plain || own.version.is_revived() || own.is_lifted()) && self.has_later_time(key, known)
     }
 
     /// Whether a key is here, and has lost nothing to an expiry.
@@ -80,6 +80,15 @@ impl Merge<'_> {
                 || item.unsent.as_deref().is_some_and(is_refused);
         }
         item.version.is_after_expiry() && self.has_set_time(key)
+    }
+
+    /// Whether an item here was made anew after an expiry that the region of `other` has refused.
+    pub(crate) fn is_made_before_revival(&self, key: &[u8], kind: Kind, own: &Item, other: &Item) -> bool {
+        let has_expired = || {
+            let clear = self.write.ledger.record(Address::clear(key, kind));
+            own.version.is_after_expiry() || clear.is_some_and(|clear| clear.is_removed_by_expiry())
+        };
+        other.version.is_revived() && self.has_missed(own, other) && has_expired()
     }
 
     /// Whether this region has given a key a time that has not come, or none.

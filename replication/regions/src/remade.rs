@@ -58,10 +58,11 @@ impl Merge<'_> {
         let (made_at, written) =
             (sent.key_made_at(), ledger.record(*address).unwrap_or_default().version.stamp);
         let is_due = values.expiry(key).is_some_and(|at_ms| at_ms <= made_at.time().0.min(now.0));
+        let has_removal = || records.iter().any(|(_, item)| item.is_removed_by_expiry());
         if is_due
             && written < made_at
             && ledger.has_writers()
-            && (ledger.is_pending() || !ledger.is_settled(key))
+            && (ledger.is_pending() || !ledger.is_settled(key) || !has_removal())
         {
             self.write.keep_unsent(key);
             self.write.expire(key);
@@ -97,6 +98,8 @@ impl Merge<'_> {
         let made_at = match (lives, is_ahead) {
             (false, _) => sent.key_made_at(),
             (true, false) => own.key_made_at(),
+            // The sender does not say when the key was made once its cut has passed that.
+            (true, true) if own.key_made_at() <= self.senders_cut => own.key_made_at(),
             (true, true) => own.key_made_at().min(sent.key_made_at()),
         };
         own.merge(sent);
@@ -113,6 +116,14 @@ impl Merge<'_> {
     pub(crate) fn is_made_since(&self, key: &[u8], known: Stamp, due: WallMs) -> bool {
         let made_at = self.key_made_at(key);
         made_at > known && made_at.time() >= due
+    }
+
+    /// Whether a removal is by a time that had come when the key here was made.
+    pub(crate) fn is_of_former_key(&self, key: &[u8], removal: &Item) -> bool {
+        let Some(unsent) = removal.unsent.as_ref().filter(|_| removal.is_removed_by_expiry()) else {
+            return false;
+        };
+        unsent.key_time.is_some_and(|known| self.is_made_since(key, known, unsent.at.time()))
     }
 
     /// Whether a removal by expiry takes nothing that was written to the present key.
@@ -136,8 +147,16 @@ impl Merge<'_> {
             let is_by_old_time = Some(known) <= own.expired || known == known.closed();
             return !is_by_old_time || own.expired >= Some(made_at) || takes_old();
         }
-        removal.unsent.as_ref().is_some_and(|unsent| self.is_made_since(key, known, unsent.at.time()))
-            && takes_old()
+        let is_made_since = match &removal.unsent {
+            Some(unsent) => self.is_made_since(key, known, unsent.at.time()),
+            None => made_at > known && self.has_cleared_by_expiry(key, kind),
+        };
+        is_made_since && takes_old()
+    }
+
+    fn has_cleared_by_expiry(&self, key: &[u8], kind: Kind) -> bool {
+        let clear = self.write.ledger.record(Address::clear(key, kind));
+        clear.is_some_and(|clear| clear.is_removed_by_expiry() && clear.changes.get(self.write.me).is_some())
     }
 
     /// Whether a counter has expired here too. A sum of this region lacks what has expired, and could win against that of a region which

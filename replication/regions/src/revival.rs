@@ -67,12 +67,17 @@ impl Merge<'_> {
         // The revival of a clear has the stamp of a cut.
         let is_settled = other.version.stamp <= cut || own.version.stamp == own.version.stamp.closed();
         // A full resync may bring the same revival twice, once without the increments that are in it.
-        let is_repeated = other.version == own.version && self.write.ledger.is_pending();
+        let is_repeated =
+            other.version == own.version && other.value != own.value && self.write.ledger.is_pending();
         let is_below =
             other.version <= own.version && (is_settled || other.version.is_revived()) && !is_repeated;
         let is_revived_here = own.version.is_revived() && own.version.reviver == Some(self.write.me);
         if !is_revived_here || own.version.is_removed() || other.is_removed_by_command() {
             return;
+        }
+        if is_below && other.version.is_revived() && !other.version.is_removed() {
+            // Its value may have increments that this region has not had.
+            own.join_totals_behind(other, cut);
         }
         // A region that only stands in for this one may have missed some increments.
         let taken = own.as_seen_by(other);
@@ -87,12 +92,37 @@ impl Merge<'_> {
         }
     }
 
+    /// An expiry would take increments from a revival. Any region that notices writes them into the value.
+    #[inline]
+    pub(crate) fn complete_revival(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
+        let (revival, removal) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
+        let is_refused = removal.is_removed_by_expiry()
+            && revival.version.is_revived()
+            && !revival.version.is_removed()
+            && !revival.version.is_retimed();
+        if !is_refused || !removal.has_seen_more_than(revival) || !self.write.ledger.has_writers() {
+            return;
+        }
+        let mut all = revival.clone();
+        if own.unsent.is_some() && !self.is_of_former_key(key, removal) {
+            all.join_totals_behind(removal, self.cut());
+        }
+        if all.as_seen_by(removal).added().is_some() {
+            let (version, removal) =
+                (all.version.removed(self.cut()).revived(self.write.me), removal.clone());
+            self.write_what_is_taken(kind, &mut all, &removal, version);
+            own.merge(&all);
+        }
+    }
+
     /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.
     pub(crate) fn undo_revival(&mut self, own: &mut Item, other: &Item) -> bool {
         let is_undone = other.version.is_revived()
             && own.is_removed_by_command()
             && other.version > own.version
-            && other.version.is_of_same_write(own.version);
+            && other.version.is_of_same_write(own.version)
+            // The revival of a string without a record has the stamp of a cut, which may have passed the command and the ranges since.
+            && !(own.is_written && own.made_at() <= other.version.stamp);
         if !is_undone {
             return false;
         }

@@ -283,7 +283,7 @@ impl RegionLedger {
                     matches!(entry.state, State::Replaced(..)) || entry.address.get().part == Part::Expiry;
                 if has_third && !has_time && timed_key != Some(key) {
                     timed_key = Some(key);
-                    count += self.write_time_of_others(key, origins, &mut out);
+                    count += self.write_expiry_of_others(entry.address.get(), origins, &mut out);
                 }
                 if let Part::Item(kind @ Kind::Collection(_)) = entry.address.get().part
                     && !kinds.contains(&kind)
@@ -313,14 +313,24 @@ impl RegionLedger {
         true
     }
 
-    /// Writes the record of a key's expiry time if a region has changed it whose changes do not go along. The receiver may lack that
-    /// change, and would give a new key the time of an old one (R39). Returns the number of records.
-    fn write_time_of_others<'a>(&self, key: &'a [u8], origins: RegionSet, out: &mut Out<'a>) -> usize {
-        let is_of_others =
-            |time: &Cow<'_, Item>| time.changes.iter().any(|(region, _)| !origins.contains(region));
-        let Some(time) = self.record(Address::expiry(key)).filter(is_of_others) else { return 0 };
-        out.record(Address::expiry(key), &time);
-        1
+    /// Writes the records of a key's expiry time and of its expiry, if a region has changed them whose changes do not go along. Without
+    /// them the receiver could take a new key for an old one (R39). Returns the number of records.
+    fn write_expiry_of_others<'a>(&self, item: Address<'a>, origins: RegionSet, out: &mut Out<'a>) -> usize {
+        let clear = match item.part {
+            Part::Item(kind @ Kind::Collection(_)) => Some(Address::clear(item.key, kind)),
+            _ => None,
+        };
+        let mut count = 0;
+        for address in clear.into_iter().chain([Address::expiry(item.key)]) {
+            if let Some(record) = self.record(address)
+                && (address.part == Part::Expiry || record.is_removed_by_expiry())
+                && record.changes.iter().any(|(region, _)| !origins.contains(region))
+            {
+                out.record(address, &record);
+                count += 1;
+            }
+        }
+        count
     }
 
     /// Writes the records of an entry with their values. Returns their number.

@@ -8,6 +8,7 @@ use crate::item::{Item, Version};
 use crate::receive::{EARLY_MS, Merge};
 use crate::{Kind, Stamp, Values, Write};
 use proto::WallMs;
+use std::cmp::Ordering;
 
 /// The turns of a new time for a value that all regions have. Removals and revivals never come near it.
 const SETTLED: u32 = 1 << 30;
@@ -50,10 +51,17 @@ impl Item {
         let is_same_value = self.version.is_retimed()
             && other.version.is_retimed()
             && age(self.version) == age(other.version);
-        if !is_same_value || self.has_seen_more_than(other) == other.has_seen_more_than(self) {
+        if !is_same_value {
             return false;
         }
-        let sum = if self.has_seen_more_than(other) { self.value.clone() } else { other.value.clone() };
+        // Each may have forgotten totals that are in both values.
+        let takes_from = |one: &Item, other: &Item| other.as_seen_by(one).added().is_some();
+        let has_more = |one: &Item, other: &Item| (takes_from(one, other), one.has_seen_more_than(other));
+        let sum = match has_more(self, other).cmp(&has_more(other, self)) {
+            Ordering::Greater => self.value.clone(),
+            Ordering::Less => other.value.clone(),
+            Ordering::Equal => return false,
+        };
         self.merge(other);
         self.value = self.value.as_ref().map(|timed| values.with_time_of(kind, sum.as_deref(), timed));
         true
@@ -175,8 +183,10 @@ impl Merge<'_> {
     }
 
     /// For a time that is written again. It must not win against one that a command has set since.
-    fn stamp_above(&self, own: &Item, other: &Item) -> Stamp {
-        own.version.stamp.max(other.version.stamp).next(self.write.me, WallMs(0))
+    fn stamp_above(&mut self, own: &Item, other: &Item) -> Stamp {
+        let stamp = own.version.stamp.max(other.version.stamp).next(self.write.me, WallMs(0));
+        self.write.ledger.progress.note_made(stamp);
+        stamp
     }
 
     /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).

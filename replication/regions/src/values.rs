@@ -115,6 +115,12 @@ pub trait Values {
         None
     }
 
+    /// Whether one region alone writes the keys of this kind. No other prolongs them, so what has expired need not be kept (R38).
+    #[doc(hidden)]
+    fn has_home(&self, _kind: Kind) -> bool {
+        false
+    }
+
     /// Whether [`Values::rivals`] is to be asked before an item of this kind is set.
     fn has_rivals(&self, _kind: Kind) -> bool {
         false

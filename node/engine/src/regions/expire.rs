@@ -15,10 +15,7 @@ impl Keys<'_> {
     /// The key is about to expire.
     #[inline]
     pub(crate) fn will_expire(&mut self, key: &[u8]) {
-        // All writes of a graph run in its home, so no other region prolongs it.
-        if let Some(regions) = self.regions
-            && self.stored(key).is_some_and(|entry| entry.kind() != Kind::PropertyGraph)
-        {
+        if let Some(regions) = self.regions {
             self.keep_unsent(regions, key, &|write| write.keep_unsent(key));
         }
     }

@@ -100,6 +100,9 @@ impl Values for Source<'_> {
     fn sum(&self, kind: Kind, written: Option<&[u8]>, added: Amount) -> Vec<u8> {
         sum(kind, written, added)
     }
+    fn has_home(&self, kind: Kind) -> bool {
+        kind == kind_of(storage::Kind::PropertyGraph)
+    }
     fn time_of(&self, kind: Kind, value: &[u8]) -> Option<i64> {
         rule_of_kind(kind)?.time_of(value)
     }
@@ -228,6 +231,9 @@ impl Values for Target<'_, '_> {
     }
     fn with_time_of(&self, kind: Kind, value: Option<&[u8]>, timed: &[u8]) -> Vec<u8> {
         with_time_of(kind, value, timed)
+    }
+    fn has_home(&self, kind: Kind) -> bool {
+        kind == kind_of(storage::Kind::PropertyGraph)
     }
     fn time_of(&self, kind: Kind, value: &[u8]) -> Option<i64> {
         rule_of_kind(kind)?.time_of(value)

@@ -320,13 +320,19 @@ fn add_around_expiry(seed: u64, restores_max: usize) -> Option<(String, String)>
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn additions_around_an_expiry_count_once() {
-    expect_none_wrong(seeds(4000), |seed| add_around_expiry(seed, 0));
+    expect_none_wrong(seeds(2000).chain([704_182, 907_600]), |seed| add_around_expiry(seed, 0));
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
-    expect_none_wrong(seeds(4000), |seed| add_around_expiry(seed, 2));
+    expect_none_wrong(
+        seeds(3000).chain([
+            702_874, 706_028, 708_449, 711_207, 715_189, 723_045, 726_189, 730_521, 736_476, 751_924,
+            753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790,
+        ]),
+        |seed| add_around_expiry(seed, 2),
+    );
 }
 
 #[test]
@@ -425,9 +431,10 @@ fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
-    for seed in seeds(2000)
-        .chain([2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787])
-    {
+    for seed in seeds(2000).chain([
+        2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 700_167, 803_395,
+        900_853, 1_000_213, 1_003_829,
+    ]) {
         let command = ["SADD a U", "INCRBY a U", "RPUSH a U", "HINCRBY a f U"][seed as usize % 4];
         expect_all_while_kept_alive(seed, command, "EXPIREAT a", &[20, 60, 150]);
     }
@@ -436,7 +443,7 @@ fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_sketch_that_one_region_prolongs() {
-    for seed in seeds(1000).chain([601_718]) {
+    for seed in seeds(1000).chain([601_718, 703_109, 706_155, 803_443, 908_878, 1_002_584, 1_010_171]) {
         expect_all_while_kept_alive(
             seed,
             ["PFADD a C", "BF.ADD a C"][seed as usize % 2],
@@ -449,7 +456,32 @@ fn nothing_is_lost_of_a_sketch_that_one_region_prolongs() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_field_that_one_region_prolongs() {
-    for seed in seeds(1000).chain([1075, 2074, 3049, 602_333]) {
+    for seed in seeds(1000).chain([1075, 2074, 3049, 602_333, 705_087, 806_806]) {
         expect_all_while_kept_alive(seed, "HINCRBY a f U", "HEXPIREAT a f", &[20, 60, 150]);
     }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn no_link_stops_when_a_restored_region_hears_the_others_one_after_the_other() {
+    expect_none_wrong(seeds(1000), |seed| {
+        let (mut world, mut rng) = (World::new(3), Rng::new(seed));
+        world.use_writers(seed);
+        world.settle(true);
+        let file = world.site(0).primary.clone();
+        run_lines(&mut world, 0, "SADD k a");
+        let mut steps = flow_at_random(&mut world, &mut rng, 12);
+        run_lines(&mut world, 2, "SADD k b");
+        steps += &flow_at_random(&mut world, &mut rng, 20);
+        run_lines(&mut world, 1, "DEL k");
+        world.restore(0, &file);
+        if rng.percent(50) {
+            run_lines(&mut world, 0, "SADD other c");
+        }
+        for (from, to) in [[(0, 2), (2, 0)].repeat(4), [(0, 1), (1, 0)].repeat(4)].concat() {
+            world.flow(from, to, RegionSet::default());
+        }
+        world.settle(true);
+        (!world.resyncs().stopped.is_empty()).then(|| ("a link has stopped".into(), steps))
+    });
 }

@@ -325,7 +325,7 @@ fn writers_agree_after_restarts_without_a_full_resync_or_an_operator() {
 fn writers_agree_after_one_region_is_restored() {
     run_all(
         Faults::Restores,
-        &[1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367, 121_079],
+        &[1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367, 121_079, 802_457],
     );
 }
 
@@ -350,7 +350,7 @@ fn writers_agree_after_restores_and_copies_in_all_regions() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_evict_and_are_lost() {
-    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226]) {
+    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226, 906_634]) {
         let mut history = History::new(seed, None);
         history.world.use_writers(seed);
         history.has_sudden_losses = seed % 3 == 0;
@@ -455,7 +455,7 @@ fn no_range_is_lost_when_another_region_is_restored() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
     let rows = [&JUDGED[..], &[JUDGED_RANGES]].concat();
-    for seed in seeds(2000).chain([2082, 2455, 5138, 8748, 10_861, 605_198]) {
+    for seed in seeds(2000).chain([2082, 2455, 5138, 8748, 10_861, 605_198, 703_507]) {
         let mut story =
             Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());
         // The judge counts on the last region, which keeps its copy.
