@@ -99,8 +99,9 @@ fn regions_with_two_pasts_keep_both_until_one_yields() {
         assert_eq!(us.run("INCR home:count"), us.run("GET home:count"));
     }
     assert!(us.run("SET home:{k} 1").contains("HOMEDOWN The home of this key has stopped merging"));
-    let script = "return redis.call('SET', 'home:{k}', 1)";
-    assert!(us.run(&format!("EVAL \"{script}\" 1 home:count")).contains("has stopped merging"));
+    assert!(
+        us.run("EVAL return(redis.call('set','home:{k}',1)) 1 home:count").contains("has stopped merging")
+    );
     assert_eq!(eu.run("SET home:{k} 1"), "OK");
     assert_eq!(eu.run("REGION WAIT 1 50"), "0");
     tool(&eu, &["yield", "us"]);

@@ -130,7 +130,7 @@ fn attempt(keys: &mut Keys<'_>, rng: &mut Rng, waiter: &Arc<Waiter>) -> Attempt 
     if keys.may_lack_keys() && keys.recall_for(waiter.spec, &args, false).is_some() {
         return Attempt::Retry;
     }
-    if crate::regions::home::has_moved(keys.engine, keys.settings, waiter) {
+    if keys.has_home_moved(waiter) {
         return Attempt::Retry;
     }
     if !waiter.begin_serving() {

@@ -10,6 +10,7 @@ use crate::execute::admission::{admit, route};
 use crate::execute::outcome::Outcome;
 use crate::execute::session::{Face, ReplyMode};
 use crate::execute::transaction;
+use crate::keys::Keys;
 use crate::keys::waiters::Waiter;
 use crate::script::cache::parse_sha;
 use crate::spec::{FlowCommand, Handler, ScriptCommand, flag};
@@ -106,6 +107,13 @@ pub fn has_moved(engine: &Engine, settings: &Settings, waiter: &Waiter) -> bool 
         is_abroad(engine, settings, args[at])
             || takeover::is_any(engine) && takeover::delay_of(engine, settings, args[at]).is_some()
     })
+}
+
+impl Keys<'_> {
+    #[inline]
+    pub(crate) fn has_home_moved(&self, waiter: &Waiter) -> bool {
+        has_moved(self.engine, self.settings, waiter)
+    }
 }
 
 fn is_exempt(session: &Session, spec: &Spec) -> bool {
