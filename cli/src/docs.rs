@@ -21,7 +21,9 @@ fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
     match value {
         Value::Map(pairs) => pairs.iter().find(|(k, _)| k.as_text() == Some(name)).map(|(_, v)| v),
         // RESP2: a flat list.
-        Value::Array(list) => list.chunks_exact(2).find(|c| c[0].as_text() == Some(name)).map(|c| &c[1]),
+        Value::Array(list) => {
+            list.as_chunks::<2>().0.iter().find(|c| c[0].as_text() == Some(name)).map(|c| &c[1])
+        }
         _ => None,
     }
 }
@@ -29,7 +31,7 @@ fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
 fn entries(value: &Value) -> Vec<(&Value, &Value)> {
     match value {
         Value::Map(pairs) => pairs.iter().map(|(k, v)| (k, v)).collect(),
-        Value::Array(list) => list.chunks_exact(2).map(|c| (&c[0], &c[1])).collect(),
+        Value::Array(list) => list.as_chunks::<2>().0.iter().map(|c| (&c[0], &c[1])).collect(),
         _ => Vec::new(),
     }
 }

@@ -26,3 +26,6 @@ pub mod region;
 pub mod script;
 pub mod tls;
 pub mod uri;
+
+// It has no code, and only chooses features of other crates.
+use features as _;

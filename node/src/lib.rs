@@ -41,6 +41,9 @@ pub mod verify;
 pub mod worker;
 pub mod writes;
 
+// It has no code, and only chooses features of other crates.
+use features as _;
+
 pub use config::{Config, NodeSettings};
 pub use env::{Env, Real};
 pub use node::run;

@@ -70,7 +70,7 @@ fn parse_hex(text: &[u8]) -> Option<[u8; 20]> {
         return None;
     }
     let mut out = [0u8; 20];
-    for (byte, pair) in out.iter_mut().zip(text.chunks_exact(2)) {
+    for (byte, pair) in out.iter_mut().zip(text.as_chunks::<2>().0) {
         let digit = |c: u8| (c as char).to_digit(16);
         *byte = (digit(pair[0])? * 16 + digit(pair[1])?) as u8;
     }

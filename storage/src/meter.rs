@@ -98,7 +98,7 @@ impl Share {
     fn claim(&self, bytes: usize) -> bool {
         let max = self.present_max().saturating_sub(self.left_behind.load(Relaxed));
         let add = |claimed: usize| claimed.checked_add(bytes).filter(|sum| *sum <= max);
-        let is_claimed = self.claimed.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let is_claimed = self.claimed.try_update(Relaxed, Relaxed, add).is_ok();
         if !is_claimed {
             self.refusals.fetch_add(1, Relaxed);
         }

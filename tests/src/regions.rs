@@ -91,7 +91,7 @@ pub fn wait_for_link(server: &Server, region: &str, state: &str) {
 }
 
 fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
-    map.as_list()?.chunks_exact(2).find(|pair| pair[0].as_text() == Some(name)).map(|pair| &pair[1])
+    map.as_list()?.as_chunks::<2>().0.iter().find(|pair| pair[0].as_text() == Some(name)).map(|pair| &pair[1])
 }
 
 fn text(value: Option<&Value>) -> String {

@@ -57,7 +57,7 @@ fn crates_import_only_what_they_may() {
         ("features", &[]),
         ("gossip", &["proto"]),
         ("replication", &["proto"]),
-        ("migration", &["proto", "replication"]),
+        ("migration", &["proto"]),
         ("regions", &["proto"]),
         ("backup", &["proto"]),
         ("changes", &["proto"]),

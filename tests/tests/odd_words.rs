@@ -133,7 +133,7 @@ fn no_directive_ends_the_server() {
     let all: Vec<Vec<u8>> =
         all.as_list().expect("pairs").iter().map(|v| v.as_bytes().expect("a text").to_vec()).collect();
     let mut taken = 0;
-    for pair in all.chunks_exact(2) {
+    for pair in all.as_chunks::<2>().0 {
         let (name, old) = (&*pair[0], &*pair[1]);
         // Where it listens, and which clients it keeps.
         if [&b"port"[..], b"tls-port", b"bind", b"maxmemory-clients"].contains(&name) {

@@ -128,7 +128,7 @@ fn redis_7_0_has_the_same_after_calls_that_it_does_not_know() {
 /// The fields of a map as COMMAND DOCS sends it.
 fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
     let items = map.as_list()?;
-    items.chunks_exact(2).find(|pair| pair[0].as_text() == Some(name)).map(|pair| &pair[1])
+    items.as_chunks::<2>().0.iter().find(|pair| pair[0].as_text() == Some(name)).map(|pair| &pair[1])
 }
 
 fn is_newer(of: &Value) -> bool {
@@ -163,7 +163,7 @@ fn nothing_newer_that_writes_is_left_out() {
         CALLS.iter().any(|line| line.split(' ').next() == Some(name) && line.split(' ').any(|w| w == word))
     };
     let mut missing = Vec::new();
-    for pair in docs.as_list().expect("an array").chunks_exact(2) {
+    for pair in docs.as_list().expect("an array").as_chunks::<2>().0 {
         let name = pair[0].as_text().expect("a name");
         // Redis 7.0 has the commands of a module if it has loaded that.
         let is_of_module = field(&pair[1], "module").is_some();

@@ -356,8 +356,8 @@ fn all_restarted(durability: &'static str) {
     let mut cluster = Cluster::start(durability, 5);
     cluster.write(0, 0..KEYS);
     for order in [[0, 1], [1, 0]] {
-        for i in 0..5 {
-            cluster.nodes[i].server.shut_down("");
+        for node in &mut cluster.nodes[..5] {
+            node.server.shut_down("");
         }
         for i in [4, 3, 2].into_iter().chain(order) {
             cluster.nodes[i].restart();

@@ -11,7 +11,12 @@ const ARGS: &[&str] = &["--save", "", "--repl-diskless-sync-delay", "0"];
 /// What `server` knows of a member, by a field of OBSERVE CLUSTER.
 pub fn seen_by(server: &Server, id: &str, name: &str) -> Option<String> {
     fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
-        map.as_list()?.chunks_exact(2).find(|pair| pair[0].as_text() == Some(name)).map(|pair| &pair[1])
+        map.as_list()?
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .find(|pair| pair[0].as_text() == Some(name))
+            .map(|pair| &pair[1])
     }
     let cluster = server.client().call("OBSERVE CLUSTER");
     let is_meant = |node: &&Value| field(node, "id").and_then(Value::as_text) == Some(id);

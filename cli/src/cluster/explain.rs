@@ -207,7 +207,8 @@ pub mod tests {
     #[test]
     fn maps_of_resp3_say_the_same() {
         let Value::Array(flat) = reply(&[["notice", "a", "b", "c", "d"]]) else { unreachable!() };
-        let pairs = flat[0].as_list().expect("flat").chunks_exact(2).map(|c| (c[0].clone(), c[1].clone()));
+        let pairs =
+            flat[0].as_list().expect("flat").as_chunks::<2>().0.iter().map(|c| (c[0].clone(), c[1].clone()));
         let map = Value::Array(vec![Value::Map(pairs.collect())]);
         assert_eq!(parse(&map), parse(&Value::Array(flat)));
     }

@@ -11,7 +11,7 @@ impl<'v> Map<'v> {
             Value::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
             other => {
                 let list = other.as_list().unwrap_or_default();
-                list.chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect()
+                list.as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1])).collect()
             }
         })
     }

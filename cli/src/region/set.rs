@@ -49,8 +49,8 @@ fn put_new_homes_first(nodes: &mut [(String, Client)], value: &str) {
     let reply = call(&mut nodes[0].1, &["CONFIG", "GET", "region-home"]).ok();
     let former = reply.as_ref().and_then(|reply| reply.as_list()?.get(1)?.as_text()).unwrap_or_default();
     let [former, next] = [former, value].map(|value| Vec::from_iter(value.split_whitespace()));
-    let is_new = |pair: &&[&str]| !former.chunks_exact(2).any(|known| known == *pair);
-    let homes = Vec::from_iter(next.chunks_exact(2).filter(is_new).map(|pair| pair[1]));
+    let is_new = |pair: &&[&str; 2]| !former.as_chunks::<2>().0.iter().any(|known| known == *pair);
+    let homes = Vec::from_iter(next.as_chunks::<2>().0.iter().filter(is_new).map(|pair| pair[1]));
     nodes.sort_by_key(|(region, _)| !homes.contains(&region.as_str()));
 }
 

@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::effect::Effect;
 use crate::quorum::Pending;
 use crate::topology::{Ballot, SETTINGS_MAX, Topology};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use proto::{NodeId, Now, StoreId};
 use sha2::Sha256;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use super::crc32c;
 use super::v2;
 use super::v3::Packet;
 use crate::topology::ClusterId;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use proto::Release;
 use sha2::Sha256;
 
@@ -178,7 +178,7 @@ fn frame_crc(signed: &[u8]) -> u32 {
 }
 
 fn mac(secret: &[u8], bytes: &[u8]) -> Hmac<Sha256> {
-    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(secret).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.update(bytes);
     mac
 }

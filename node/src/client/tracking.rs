@@ -252,7 +252,7 @@ impl Tracking {
     /// Runs `begin` if some client tracks, and keeps [`Tracking::is_on`] true meanwhile.
     pub(crate) fn while_on<R>(&self, begin: impl FnOnce() -> R) -> Option<R> {
         self.count
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| (count > 0).then_some(count + 1))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |count| (count > 0).then_some(count + 1))
             .ok()?;
         let result = begin();
         self.count.fetch_sub(1, Ordering::Relaxed);

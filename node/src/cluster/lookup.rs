@@ -113,7 +113,7 @@ fn parse(word: &str, own_ports: [u16; 2], own_bus_port: u16) -> Option<(&str, u1
         .filter(|port| !own_ports.contains(port))
         .map_or(Some(own_bus_port), |port| port.checked_add(10_000));
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    Some((host, bus_port.or(usual)?)).filter(|_| !host.is_empty())
+    (!host.is_empty()).then_some((host, bus_port.or(usual)?))
 }
 
 #[cfg(test)]

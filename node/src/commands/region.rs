@@ -429,7 +429,7 @@ fn wait<E: Env>(cx: &mut HostCx<E>) -> Outcome {
         user: cx.session.user().map_or(&b"default"[..], |user| &user.name).to_vec(),
         since: shared.env.now().mono,
         wanted,
-        timeout: Some(timeout).filter(|_| timeout_ms > 0),
+        timeout: (timeout_ms > 0).then_some(timeout),
         is_of_all_shards: is_routed || cx.session.is_from_region,
         homes: homes.iter().filter(|home| registry.members().others.contains(*home)).collect(),
     };

@@ -51,7 +51,7 @@ fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let region = region(cx)?;
     let user = cx.session.user().map_or(engine::acl::DEFAULT, |user| &user.name).to_vec();
     let (user, reply, shared) =
-        (Some(user).filter(|_| cx.session.face != Face::Hop), cx.pending_reply(), cx.shared().clone());
+        ((cx.session.face != Face::Hop).then_some(user), cx.pending_reply(), cx.shared().clone());
     cx.shared().regions.spawn(move || async move {
         crate::regions::wait::sync(&shared, region, user).await;
         reply.answer(|out| out.ok());

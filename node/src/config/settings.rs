@@ -424,7 +424,7 @@ impl NodeSettings {
             query_bytes_max: num("client-query-buffer-limit") as usize,
             output_limits: output_limits(config.get("client-output-buffer-limit")),
             dbfilename: text("dbfilename"),
-            save: numbers("save").chunks_exact(2).map(|c| (c[0], c[1])).collect(),
+            save: numbers("save").as_chunks::<2>().0.iter().map(|c| (c[0], c[1])).collect(),
             stop_writes_on_save_error: flag("stop-writes-on-bgsave-error"),
             is_rdb_compressed: flag("rdbcompression"),
             is_rdb_checked: flag("rdbchecksum"),
@@ -531,7 +531,7 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
 fn output_limits(text: &str) -> [OutputLimit; 3] {
     let words: Vec<&str> = text.split_whitespace().collect();
     let mut limits = [OutputLimit::default(); 3];
-    for class in words.chunks_exact(4) {
+    for class in words.as_chunks::<4>().0 {
         let place = match class[0] {
             "normal" => 0,
             "slave" => 1,

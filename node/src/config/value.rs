@@ -264,10 +264,12 @@ fn output_limits(words: &[String], old: &str) -> Result<String, String> {
     let mut limits: Vec<[String; 4]> = old
         .split_whitespace()
         .collect::<Vec<_>>()
-        .chunks_exact(4)
+        .as_chunks::<4>()
+        .0
+        .iter()
         .map(|c| [c[0], c[1], c[2], c[3]].map(String::from))
         .collect();
-    for class in words.chunks_exact(4) {
+    for class in words.as_chunks::<4>().0 {
         let name = if class[0].eq_ignore_ascii_case("replica") { "slave" } else { class[0] };
         let place = CLASSES.iter().position(|c| c.eq_ignore_ascii_case(name));
         let place = place.ok_or("Invalid client class specified in buffer limit configuration.")?;

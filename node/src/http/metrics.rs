@@ -37,7 +37,7 @@ fn add_settings<E: Env>(shared: &Shared<E>, metrics: &mut Metrics) {
     }
     let from = "CONFIG GET client-output-buffer-limit";
     let words: Vec<&str> = config.get("client-output-buffer-limit").split(' ').collect();
-    for limit in words.chunks_exact(4) {
+    for limit in words.as_chunks::<4>().0 {
         for (kind, bytes) in [("hard", limit[1]), ("soft", limit[2])] {
             let labels = [("class", limit[0]), ("limit", kind)];
             metrics.add("config_client_output_buffer_limit_bytes", Gauge, from, &labels, bytes);

@@ -73,6 +73,6 @@ fn enter(launcher: &Launcher, ports: &[u16], command: &[&str]) -> Result<(), Str
 /// `None`: the node belongs to no region.
 fn state(launcher: &Launcher, port: u16) -> Result<Option<String>, String> {
     let status = launcher.call(port, &["REGION", "STATUS"])?;
-    let mut fields = status.as_list().unwrap_or_default().chunks_exact(2);
+    let mut fields = status.as_list().unwrap_or_default().as_chunks::<2>().0.iter();
     Ok(fields.find(|field| field[0].as_text() == Some("state")).map(|field| text(&field[1])))
 }

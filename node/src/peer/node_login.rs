@@ -11,7 +11,7 @@ use crate::shared::Shared;
 use engine::Error;
 use engine::acl::User;
 use gossip::topology::ClusterId;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use proto::{FeatureLevel, NodeId};
 use sha2::Sha256;
 use std::sync::Arc;

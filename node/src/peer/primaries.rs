@@ -65,7 +65,9 @@ pub(crate) fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
     let is_wanted = |own: &Value| own.as_text() == Some(name);
     match map {
         Value::Map(pairs) => pairs.iter().find(|(own, _)| is_wanted(own)).map(|(_, value)| value),
-        Value::Array(list) => list.chunks_exact(2).find(|pair| is_wanted(&pair[0])).map(|pair| &pair[1]),
+        Value::Array(list) => {
+            list.as_chunks::<2>().0.iter().find(|pair| is_wanted(&pair[0])).map(|pair| &pair[1])
+        }
         _ => None,
     }
 }

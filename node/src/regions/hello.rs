@@ -98,7 +98,7 @@ pub(super) fn write_ranges(ranges: &[SlotRange], out: &mut Reply) {
 
 pub(super) fn read_ranges(bounds: &[Value]) -> Option<Vec<SlotRange>> {
     let slot = |value: &Value| Slot::new(value.as_int()?.try_into().ok()?);
-    bounds.chunks_exact(2).map(|pair| SlotRange::new(slot(&pair[0])?, slot(&pair[1])?)).collect()
+    bounds.as_chunks::<2>().0.iter().map(|pair| SlotRange::new(slot(&pair[0])?, slot(&pair[1])?)).collect()
 }
 
 impl Greeting {

@@ -39,7 +39,7 @@ pub(super) async fn run<E: Env>(
     target: &Target,
     token: Option<ReplId>,
 ) -> Infallible {
-    let Some(token) = token else { return std::future::pending().await };
+    let Some(token) = token else { std::future::pending().await };
     loop {
         let Err(end) = talk(shared, target, token).await;
         tracing::debug!("The second connection to the primary was closed: {end}");

@@ -51,7 +51,7 @@ pub fn join(how: Join, answers: &[Vec<u8>], keys: &[Vec<usize>], pick: u64, is_r
         Join::SumByName => {
             let all: Vec<Vec<&[u8]>> = answers.iter().map(|answer| elements(answer)).collect();
             out.array(all[0].len());
-            for (at, pair) in all[0].chunks_exact(2).enumerate() {
+            for (at, pair) in all[0].as_chunks::<2>().0.iter().enumerate() {
                 out.raw(pair[0]);
                 out.int(
                     all.iter().filter_map(|one| one.get(2 * at + 1)).map(|number| self::int(number)).sum(),

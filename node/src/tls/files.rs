@@ -107,14 +107,14 @@ fn private_key(text: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, St
 
 /// A key in PKCS #8 under a password.
 fn decrypt(text: &str, password: &str) -> Result<PrivateKeyDer<'static>, String> {
-    use pkcs8::{EncryptedPrivateKeyInfo, SecretDocument};
+    use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
     if password.is_empty() {
         return Err("it is encrypted, and there is no password for it".into());
     }
     const END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
     let end = text.find(END).map_or(text.len(), |at| at + END.len());
     let (_, document) = SecretDocument::from_pem(&text[..end]).map_err(|e| e.to_string())?;
-    let encrypted = EncryptedPrivateKeyInfo::try_from(document.as_bytes()).map_err(|e| e.to_string())?;
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes()).map_err(|e| e.to_string())?;
     let plain = encrypted.decrypt(password).map_err(|e| format!("it cannot be decrypted: {e}"))?;
     Ok(PrivatePkcs8KeyDer::from(plain.as_bytes().to_vec()).into())
 }

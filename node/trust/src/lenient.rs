@@ -18,7 +18,7 @@ use webpki::{EndEntityCert, KeyUsage};
 const BASIC_CONSTRAINTS: &[u8] = &[6, 3, 0x55, 0x1d, 19];
 const POLICIES: &[u8] = &[6, 3, 0x55, 0x1d, 32];
 const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
-const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber::N3 };
+const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
 
 /// The certificates that a peer has shown.
 pub struct Chain<'a> {
@@ -92,7 +92,7 @@ pub(crate) fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
 
 fn with_head(tag: Tag, contents: &[u8]) -> Option<Vec<u8>> {
     let mut room = [0; 8];
-    let head = Header::new(tag, contents.len()).ok()?.encode_to_slice(&mut room).ok()?;
+    let head = Header::new(tag, contents.len().try_into().ok()?).encode_to_slice(&mut room).ok()?;
     Some([head, contents].concat())
 }
 

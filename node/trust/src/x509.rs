@@ -29,7 +29,8 @@ pub struct Outline<'a> {
 pub fn key_parts(contents: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut reader = SliceReader::new(contents).ok()?;
     let parts = (next_sequence(&mut reader)?, next_bits(&mut reader)?);
-    reader.finish(parts).ok()
+    reader.finish().ok()?;
+    Some(parts)
 }
 
 /// Contents of the one SEQUENCE that `der` is.
@@ -41,9 +42,9 @@ pub fn outline(der: &[u8]) -> Option<Outline<'_>> {
     let mut all = SliceReader::new(sequence(der)?).ok()?;
     let signed = all.tlv_bytes().ok()?;
     let (algorithm, signature) = (next_sequence(&mut all)?, next_bits(&mut all)?);
-    all.finish(()).ok()?;
+    all.finish().ok()?;
     let mut part = SliceReader::new(sequence(signed)?).ok()?;
-    let has_version = part.peek_tag().ok()?.is_context_specific();
+    let has_version = Tag::peek(&part).ok()?.is_context_specific();
     if has_version {
         part.tlv_bytes().ok()?;
     }
@@ -71,7 +72,7 @@ fn next_bits<'a>(reader: &mut SliceReader<'a>) -> Option<&'a [u8]> {
 
 /// Seconds since 1970.
 fn next_time(reader: &mut SliceReader<'_>) -> Option<i64> {
-    let since = match reader.peek_tag().ok()? {
+    let since = match Tag::peek(reader).ok()? {
         Tag::UtcTime => reader.decode::<UtcTime>().ok()?.to_unix_duration(),
         _ => reader.decode::<GeneralizedTime>().ok()?.to_unix_duration(),
     };

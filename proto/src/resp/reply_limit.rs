@@ -33,7 +33,7 @@ impl ReplyRoom {
     fn claim(&self, needed: usize, wanted: usize) -> Option<usize> {
         let max = self.max.load(Relaxed);
         let taken = |claimed: usize| Some(wanted.min(max.saturating_sub(claimed))).filter(|n| *n >= needed);
-        taken(self.claimed.fetch_update(Relaxed, Relaxed, |claimed| Some(claimed + taken(claimed)?)).ok()?)
+        taken(self.claimed.try_update(Relaxed, Relaxed, |claimed| Some(claimed + taken(claimed)?)).ok()?)
     }
 }
 

@@ -79,7 +79,12 @@ fn place(gap: Gap<'_>, stamp: Stamp, cut: Stamp) -> Vec<u8> {
 
 /// The place with other stamps in it.
 pub(crate) fn with_stamps(place: &[u8], renew: &mut dyn FnMut(Stamp) -> Stamp) -> Vec<u8> {
-    place.chunks_exact(NUMBER_BYTES).flat_map(|bytes| number(renew(stamp_of(bytes)), bytes[0] == 1)).collect()
+    place
+        .as_chunks::<NUMBER_BYTES>()
+        .0
+        .iter()
+        .flat_map(|bytes| number(renew(stamp_of(bytes)), bytes[0] == 1))
+        .collect()
 }
 
 /// Bytes that are in the order of the signed numbers.

@@ -115,8 +115,8 @@ impl Records {
         let own = self.index.get(&OwnedAddress::new(address)).map(|place| self.count_before(place));
         own.or_else(|| {
             // An expiry time may stand in the entry of its key's value.
-            let first = Some(Address::item(address.key, Kind::Whole(0), b""))
-                .filter(|_| address.part == Part::Expiry)?;
+            let first =
+                (address.part == Part::Expiry).then_some(Address::item(address.key, Kind::Whole(0), b""))?;
             let is_whole = |own: Address<'_>| matches!(own.part, Part::Item(Kind::Whole(_)));
             self.indexed(first).take_while(|(own, _)| is_whole(*own)).map(|(_, at)| at).find(holds)
         })

@@ -94,7 +94,7 @@ impl<'a> Operator<'a> {
         let setup = &self.workload.setup;
         let addresses: Vec<SocketAddr> = setup.nodes.iter().map(|node| node.address).collect();
         if !setup.is_cluster {
-            let (id, slots) = (String::new(), vec![0..=u16::MAX]);
+            let (id, slots) = (String::new(), Vec::from_iter(std::iter::once(0..=u16::MAX)));
             return Ok(vec![Shard { id, primary: addresses[0], replicas: addresses[1..].to_vec(), slots }]);
         }
         eventually(async || {

@@ -79,7 +79,7 @@ impl Step {
                     "FCALL" => "run".into(),
                     "FCALL_RO" => "read".into(),
                     "EVAL" | "EVAL_RO" => SCRIPT_BODY.into(),
-                    _ => format!("{:x}", Sha1::digest(SCRIPT_BODY)),
+                    _ => base16ct::lower::encode_string(&Sha1::digest(SCRIPT_BODY)),
                 };
                 let mut call = vec![name.into(), script.into(), declared.to_string().into()];
                 call.extend_from_slice(&self.keys[..declared]);

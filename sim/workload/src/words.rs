@@ -160,7 +160,7 @@ impl Draw<'_> {
     }
 
     fn series_word(&mut self, line: &Line, name: &str) -> Option<String> {
-        let number = match Some(name).filter(|_| line.spec.command.group == Group::Series)? {
+        let number = match (line.spec.command.group == Group::Series).then_some(name)? {
             "timestamp" | "from-timestamp" | "to-timestamp" => {
                 let steps = self.pick(&[8, 80, 2000]);
                 5 * self.rng.below(steps)

@@ -54,7 +54,7 @@ impl Keyspace {
 
 fn bar(bars: &AtomicU64) -> Option<SeriesBar<'_>> {
     let one_more = |bars| (bars < HAS_HAD_SERIES).then_some(bars + 1);
-    bars.fetch_update(Relaxed, Relaxed, one_more).ok().map(|_| SeriesBar(bars))
+    bars.try_update(Relaxed, Relaxed, one_more).ok().map(|_| SeriesBar(bars))
 }
 
 fn admit(bars: &AtomicU64) -> bool {

@@ -80,7 +80,7 @@ impl Token {
 
     /// Keeps all from taking it, until [`Token::unbar`]. False: it is held, and nothing was changed.
     pub fn bar(&self) -> bool {
-        self.state.0.fetch_update(SeqCst, SeqCst, |state| (state != HELD).then(|| state + 1)).is_ok()
+        self.state.0.try_update(SeqCst, SeqCst, |state| (state != HELD).then(|| state + 1)).is_ok()
     }
     /// Ends one [`Token::bar`].
     pub fn unbar(&self) {

@@ -17,12 +17,12 @@ pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
 
 /// Eight bytes a step.
 fn by_table(mut crc: u64, bytes: &[u8]) -> u64 {
-    let mut chunks = bytes.chunks_exact(8);
-    for chunk in &mut chunks {
-        crc ^= u64::from_le_bytes(chunk.try_into().expect("eight bytes"));
+    let (chunks, rest) = bytes.as_chunks();
+    for chunk in chunks {
+        crc ^= u64::from_le_bytes(*chunk);
         crc = (0..8).fold(0, |acc, i| acc ^ TABLES[7 - i][(crc >> (8 * i)) as u8 as usize]);
     }
-    for &b in chunks.remainder() {
+    for &b in rest {
         crc = TABLES[0][(crc as u8 ^ b) as usize] ^ (crc >> 8);
     }
     crc
@@ -80,8 +80,8 @@ mod folding {
         let (first, rest) = bytes.split_at(16 * LANES);
         let mut lanes =
             [block(first, crc), block(&first[16..], 0), block(&first[32..], 0), block(&first[48..], 0)];
-        let mut groups = rest.chunks_exact(16 * LANES);
-        for group in &mut groups {
+        let (groups, rest) = rest.as_chunks::<{ 16 * LANES }>();
+        for group in groups {
             for (i, lane) in lanes.iter_mut().enumerate() {
                 *lane = fold(*lane, ALL, block(&group[16 * i..], 0));
             }
@@ -92,7 +92,7 @@ mod folding {
         }
         let halves = [_mm_cvtsi128_si64(sum), _mm_cvtsi128_si64(_mm_unpackhi_epi64(sum, sum))];
         let crc = halves.iter().fold(0, |crc, half| by_table(crc, &half.to_le_bytes()));
-        by_table(crc, groups.remainder())
+        by_table(crc, rest)
     }
 }
 

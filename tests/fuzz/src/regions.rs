@@ -69,7 +69,7 @@ pub fn run(input: &[u8]) {
     let start = usize::from(*first) % VALUES.len();
     let lines = &VALUES[start..VALUES.len().min(start + 4)];
     let changed = |mut bytes: Vec<u8>| {
-        for edit in edits.chunks_exact(4).take(3) {
+        for edit in edits.as_chunks::<4>().0.iter().take(3) {
             let at = usize::from(u16::from_le_bytes([edit[0], edit[1]])) % bytes.len().max(1);
             bytes.get_mut(at).into_iter().for_each(|byte| *byte = *byte & edit[2] ^ edit[3]);
         }

@@ -150,6 +150,6 @@ fn pairs(value: &Value) -> Vec<(String, &Value)> {
     let text = |v: &Value| v.as_text().unwrap_or_default().to_string();
     match value {
         Value::Map(pairs) => pairs.iter().map(|(k, v)| (text(k), v)).collect(),
-        other => list(other).chunks_exact(2).map(|pair| (text(&pair[0]), &pair[1])).collect(),
+        other => list(other).as_chunks::<2>().0.iter().map(|pair| (text(&pair[0]), &pair[1])).collect(),
     }
 }

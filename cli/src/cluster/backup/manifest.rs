@@ -114,9 +114,9 @@ impl Listed {
 
 /// As `sha256sum` prints it.
 pub fn checksum(file: &Path) -> io::Result<String> {
-    let mut hasher = Sha256::new();
+    let mut hasher = digest_io::IoWrapper(Sha256::new());
     io::copy(&mut File::open(file)?, &mut hasher)?;
-    Ok(format!("{:x}", hasher.finalize()))
+    Ok(base16ct::lower::encode_string(&hasher.0.finalize()))
 }
 
 /// An editor may have saved the list with a byte order mark, in UTF-8 or UTF-16.

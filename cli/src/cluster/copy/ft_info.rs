@@ -81,7 +81,7 @@ fn create(name: &[u8], info: &Value) -> Read<Command> {
     let part = |name: &str| list_of(info.get(name).ok_or_else(|| format!("it shows no {name}"))?);
     let mut command = vec![b"FT.CREATE".to_vec(), name.to_vec()];
     let definition = part("index_definition")?;
-    for pair in definition.chunks_exact(2) {
+    for pair in definition.as_chunks::<2>().0 {
         command.extend(index_option(pair[0].as_text().unwrap_or_default(), &pair[1])?);
     }
     // RediSearch does not show a score of 0.
@@ -167,7 +167,7 @@ fn field(shown_as: &[Vec<u8>]) -> Read<Command> {
 /// FT.SYNDUMP shows each word with its groups.
 fn synonyms(index: &[u8], dump: &Value) -> Read<Vec<Command>> {
     let mut groups: BTreeMap<Vec<u8>, Command> = BTreeMap::new();
-    for pair in list_of(dump)?.chunks_exact(2) {
+    for pair in list_of(dump)?.as_chunks::<2>().0 {
         for group in texts(list_of(&pair[1])?)? {
             groups.entry(group).or_default().extend(texts(&pair[..1])?);
         }

@@ -252,7 +252,7 @@ impl<'q> Reader<'_, 'q> {
     /// The result that CASE chooses.
     pub(super) fn case(&self, has_subject: bool, args: &'q [Expr], row: &mut Row) -> Result<&'q Expr> {
         let subject = has_subject.then(|| self.held_value(&args[0], row)).transpose()?;
-        for pair in args[usize::from(has_subject)..].chunks_exact(2) {
+        for pair in args[usize::from(has_subject)..].as_chunks::<2>().0 {
             let is_chosen = match &subject {
                 Some((subject, _)) => {
                     self.compare(Comparison::Equal, subject, &self.value(&pair[0], row)?)?

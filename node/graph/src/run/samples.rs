@@ -10,6 +10,7 @@ use crate::plan::{self, Sample, Trial};
 use crate::value::Value;
 use smallvec::SmallVec;
 use std::cell::RefCell;
+use std::f64::consts::GOLDEN_RATIO;
 use std::ops::Range;
 use std::rc::Rc;
 use storage::value::property_graph::{Entity, RangeIndex};
@@ -463,4 +464,3 @@ const LOOKUPS: usize = 6;
 const POOL_MAX: u64 = 2048;
 /// Edges of a path that is tried.
 const DEPTH_MAX: usize = 8;
-const GOLDEN_RATIO: f64 = 1.618_033_988_749_895;

@@ -83,7 +83,7 @@ impl Options {
             if pairs.len() % 2 == 1 {
                 return Err(Error::text("Parameters must be specified in PARAM VALUE pairs"));
             }
-            for pair in pairs.chunks_exact(2) {
+            for pair in pairs.as_chunks::<2>().0 {
                 if self.parameters.insert(pair[0].to_vec(), pair[1].to_vec()).is_some() {
                     let name = crate::error::shown(pair[0]);
                     return Err(Error::new(format!("Duplicate parameter `{name}`")));

@@ -91,7 +91,7 @@ impl VectorKind {
                 "Bad arguments for vector similarity {algorithm} index {what}: Unknown argument"
             ))
         };
-        for pair in parameters.chunks_exact(2) {
+        for pair in parameters.as_chunks::<2>().0 {
             let (name, value) = (pair[0].to_ascii_uppercase(), pair[1]);
             let is = |known: &str| value.eq_ignore_ascii_case(known.as_bytes());
             match name.as_slice() {

@@ -338,7 +338,7 @@ async fn has_other_text<S: AsyncRead + AsyncWrite + Unpin>(
         .unwrap_or_default()
         .iter()
         .filter_map(Value::as_list)
-        .flat_map(|fields| fields.chunks_exact(2));
+        .flat_map(|fields| fields.as_chunks::<2>().0.iter());
     let mut texts = fields.filter(|field| field[0].as_text() == Some("library_code")).peekable();
     Ok(texts.peek().is_some() && texts.all(|field| field[1].as_bytes() != Some(text)))
 }

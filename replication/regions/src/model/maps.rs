@@ -67,7 +67,7 @@ pub fn with_time(value: &[u8], at_ms: Option<i64>) -> Vec<u8> {
 
 /// What stands for a HyperLogLog, or the bits of a Bloom filter: `#` and its elements, which are letters.
 pub fn sketch(elements: &[u8]) -> Vec<u8> {
-    BTreeSet::from_iter(elements.iter().copied().chain([b'#'])).into_iter().collect()
+    BTreeSet::from_iter(elements.iter().copied().chain(*b"#")).into_iter().collect()
 }
 
 impl Values for Maps {

@@ -112,7 +112,7 @@ impl Tally {
     /// Writes in one region for ever, while `may_write` says so.
     pub async fn write(&self, region: usize, ips: Vec<IpAddr>, seed: u64, may_write: impl Fn() -> bool) {
         let (mut client, mut rng) = (Client::new(ips), Rng::new(seed ^ (region as u64 + 1) << 32));
-        for serial in 0i64.. {
+        for serial in 0..i64::MAX {
             let pause_ms_max = if serial < FAST_WRITES { 20 } else { 2000 };
             tokio::time::sleep(Duration::from_millis(rng.between(1, pause_ms_max))).await;
             if self.is_paused.get() || !may_write() {

@@ -47,7 +47,7 @@ impl Story {
 
 /// Tells a story again and again.
 pub async fn run(workload: &Workload, story: Story) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         sleep(if matches!(story, Story::Databases | Story::Rights) { PAUSE * 5 } else { PAUSE }).await;
         if workload.is_paused.get() || workload.has_failed() {
             continue;

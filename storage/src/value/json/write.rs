@@ -134,7 +134,7 @@ impl Writer {
         let mark = self.begin();
         for (i, (name, item)) in members.enumerate() {
             if members.is_object {
-                self.name_among(name, names::hash(name), Some(names).filter(|_| i < MEMBERS_MAX));
+                self.name_among(name, names::hash(name), (i < MEMBERS_MAX).then_some(names));
             }
             self.item_among(item, names);
         }

@@ -179,7 +179,7 @@ fn put_entry<P: AsRef<[u8]>>(out: &mut Vec<u8>, before: StreamId, id: StreamId, 
     if is_own {
         put_varint(out, pairs.len() as u64 / 2);
     }
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         if is_own {
             part::put(out, pair[0].as_ref());
         }

@@ -357,7 +357,7 @@ fn hsetex(cx: &mut Cx) -> Result<(), Error> {
     }
     let is_past = request.at_ms.is_some_and(|at| at <= cx.keys.now_ms) && cx.keys.may_expire;
     cx.keys.update_or_new(key, |hash: &mut Hash| {
-        for pair in request.listed.chunks_exact(2) {
+        for pair in request.listed.as_chunks::<2>().0 {
             match request.has_other_time {
                 true => _ = hash.set_keeping_expiry(pair[0], pair[1], thresholds),
                 false => _ = hash.set(pair[0], pair[1], thresholds),

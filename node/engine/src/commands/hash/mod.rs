@@ -120,7 +120,7 @@ fn set_pairs(cx: &mut Cx) -> Result<usize, Error> {
             expired = take_due(hash, at_ms, &fields);
             were_all = hash.is_empty();
         }
-        pairs.chunks_exact(2).filter(|pair| hash.set(pair[0], pair[1], thresholds)).count()
+        pairs.as_chunks::<2>().0.iter().filter(|pair| hash.set(pair[0], pair[1], thresholds)).count()
     })?;
     gone(cx, &expired, were_all);
     cx.keys.note_written(key, pairs.iter().step_by(2));

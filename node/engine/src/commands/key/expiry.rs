@@ -107,15 +107,15 @@ struct Conditions {
 impl Conditions {
     fn parse(cx: &Cx) -> Result<Conditions, Error> {
         let mut c = Conditions::default();
-        for i in 3..cx.args.len() {
-            let word = String::from_utf8_lossy(cx.args[i]).to_uppercase();
+        for arg in cx.args.iter().skip(3) {
+            let word = String::from_utf8_lossy(arg).to_uppercase();
             match word.as_str() {
                 "NX" => c.is_nx = true,
                 "XX" => c.is_xx = true,
                 "GT" => c.is_gt = true,
                 "LT" => c.is_lt = true,
                 _ => {
-                    let shown = String::from_utf8_lossy(cx.args[i]);
+                    let shown = String::from_utf8_lossy(arg);
                     return Err(Error::err(&format!("Unsupported option {shown}")));
                 }
             }

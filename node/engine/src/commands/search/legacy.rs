@@ -66,7 +66,7 @@ fn add(cx: &mut Cx) -> Result<(), Error> {
     }
     let thresholds = &cx.settings.thresholds;
     cx.keys.update_or_new(key, |hash: &mut Hash| {
-        request.pairs.chunks_exact(2).for_each(|pair| _ = hash.set(pair[0], pair[1], thresholds));
+        request.pairs.as_chunks::<2>().0.iter().for_each(|pair| _ = hash.set(pair[0], pair[1], thresholds));
     })?;
     if request.is_partial {
         cx.keys.note_written(key, &fields);

@@ -104,10 +104,9 @@ fn murmur64a(data: &[u8], seed: u64) -> u64 {
     const M: u64 = 0xc6a4_a793_5bd1_e995;
     const R: u32 = 47;
     let mut hash = seed ^ (data.len() as u64).wrapping_mul(M);
-    let words = data.chunks_exact(8);
-    let rest = words.remainder();
+    let (words, rest) = data.as_chunks();
     for word in words {
-        let mut k = u64::from_le_bytes(word.try_into().expect("eight bytes")).wrapping_mul(M);
+        let mut k = u64::from_le_bytes(*word).wrapping_mul(M);
         k ^= k >> R;
         hash = (hash ^ k.wrapping_mul(M)).wrapping_mul(M);
     }
@@ -365,7 +364,7 @@ pub fn count(hll: &[u8]) -> Result<u64, Error> {
     if is_sparse(hll) {
         sparse_runs(hll, |_, len, value| histogram[value as usize] += len as u32)?;
     } else {
-        for bytes in hll[HEADER..].chunks_exact(3) {
+        for bytes in hll[HEADER..].as_chunks::<3>().0 {
             let bits = bytes[0] as u32 | (bytes[1] as u32) << 8 | (bytes[2] as u32) << 16;
             (0..4).for_each(|i| histogram[(bits >> (6 * i)) as usize & 63] += 1);
         }

@@ -55,11 +55,11 @@ impl<'a> Message<'a> {
         if let Some(name) = self.name {
             return name.into();
         }
-        let of_pair = |pair: &[&[u8]]| {
+        let of_pair = |pair: &[&[u8]; 2]| {
             let len = (pair[0].len() as u64).to_le_bytes();
             xxh3_128(&[&len, pair[0], pair[1]].concat())
         };
-        let sum = pairs.chunks_exact(2).map(of_pair).fold(0, u128::wrapping_add);
+        let sum = pairs.as_chunks::<2>().0.iter().map(of_pair).fold(0, u128::wrapping_add);
         sum.to_be_bytes().to_vec().into()
     }
 }

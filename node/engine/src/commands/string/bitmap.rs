@@ -122,7 +122,7 @@ fn bitcount(cx: &mut Cx) -> Result<(), Error> {
         4 | 5 => {
             let (start, end) = (cx.int(2)?, cx.int(3)?);
             let is_backward = start < 0 && end < 0 && start > end;
-            Some((start, end, is_in_bits(cx, 4)?)).filter(|_| !is_backward)
+            (!is_backward).then_some((start, end, is_in_bits(cx, 4)?))
         }
         _ => return Err(Error::Syntax),
     };
@@ -221,7 +221,7 @@ fn find_bit(bytes: &[u8], is_set: bool, first: u64, last: u64) -> Option<u64> {
         .or_else(|| {
             let middle = &bytes[begin + 1..end];
             let none = [flip; 8];
-            let words = middle.chunks_exact(8).take_while(|w| **w == none).count();
+            let words = middle.as_chunks::<8>().0.iter().take_while(|w| **w == none).count();
             let skipped = begin + 1 + words * 8;
             (skipped..end.min(skipped + 8)).find_map(|at| in_byte(at, 0xff))
         })

@@ -201,13 +201,13 @@ fn msetex(cx: &mut Cx) -> Result<(), Error> {
         (None, false) => Expiry::None,
     };
     let pairs = &cx.args[2..end];
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         if !options.condition.holds(cx.keys, pair[0])? {
             cx.out.int(0);
             return Ok(());
         }
     }
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         cx.keys.exists(pair[0]); // an expired value must not lend its expiry to KEEPTTL
         cx.keys.store_str(pair[0], pair[1], expiry);
         cx.keys.changed(pair[0], notify::STRING, "set");

@@ -453,7 +453,7 @@ fn check_pairs(cx: &Cx) -> Result<(), Error> {
 
 fn set_all(cx: &mut Cx) -> Result<(), Error> {
     check_pairs(cx)?;
-    for pair in cx.args[1..].chunks_exact(2) {
+    for pair in cx.args[1..].as_chunks::<2>().0 {
         cx.keys.store_str(pair[0], pair[1], Expiry::None);
         cx.keys.changed(pair[0], notify::STRING, "set");
     }

@@ -175,7 +175,9 @@ pub const ZADD: Command = Command {
 fn zadd(cx: &mut Cx) -> Result<(), Error> {
     let (add, first) = Add::parse(cx)?;
     let pairs = cx.args[first..]
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| Ok((parse_f64(pair[0]).ok_or(Error::NotFloat)?, pair[1])))
         .collect::<Result<SmallVec<[_; 4]>, Error>>()?;
     let done = add.run(cx, &pairs)?;

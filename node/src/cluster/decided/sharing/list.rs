@@ -204,7 +204,7 @@ pub fn names_unlike(texts: &Texts, other: &Texts) -> Option<String> {
 }
 
 pub fn digest(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    base16ct::lower::encode_string(&Sha256::digest(bytes))
 }
 
 pub fn join<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
