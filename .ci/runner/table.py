@@ -28,7 +28,7 @@ class Table:
     steps: dict[str, Step]
 
     @staticmethod
-    def read(path: Path) -> "Table":
+    def read(path: Path) -> Table:
         rows = tomllib.loads(path.read_text())
         seed = rows.pop("seed")
         steps = {}

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 90
     container:
       # The checks use Debian's packages, and some make namespaces of their own.
-      image: rust:1.95-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6

@@ -22,7 +22,7 @@ jobs:
     timeout-minutes: 350
     container:
       # The checks use Debian's packages, and some mount file systems and make namespaces.
-      image: rust:1.95-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6
@@ -37,8 +37,18 @@ jobs:
         with:
           go-version-file: tests/stock/libraries/go/go.mod
           cache: false
-      - name: Install Java and Maven
-        run: apt-get install -y -qq --no-install-recommends openjdk-17-jdk-headless maven
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - name: Install Maven
+        shell: bash
+        env:
+          VERSION: 3.10.3
+        run: |
+          curl --fail --silent --show-error "https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/$VERSION/apache-maven-$VERSION-bin.tar.gz" \
+              | tar --extract --gzip --directory /opt
+          echo "/opt/apache-maven-$VERSION/bin" >> "$GITHUB_PATH"
       # This job may not commit. A cache carries the record to the next night, until a newer record is committed.
       - id: record
         uses: actions/cache/restore@v5

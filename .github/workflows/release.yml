@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 150
     container:
       # Debian 12 decides which C library the programs for ARM64 need. buildah and the check of the package mount file systems.
-      image: rust:1.95-bookworm
+      image: rust:1.100.1-bookworm
       # buildah's store is an overlay, so it cannot be on the container's own.
       options: --privileged --init --volume /var/lib/containers
     env:

@@ -27,7 +27,7 @@ class Step:
     block: str = ""
     table: list[list[str]] = field(default_factory=list)
 
-    def filled(self, example: dict[str, str]) -> "Step":
+    def filled(self, example: dict[str, str]) -> Step:
         def fill(text: str) -> str:
             return re.sub(r"<(\w+)>", lambda name: example.get(name[1], name[0]), text)
 

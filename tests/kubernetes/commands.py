@@ -3,12 +3,11 @@
 import subprocess
 import time
 from collections.abc import Callable
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from harness import Failure, wait
 
-T = TypeVar("T")
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 
 COMMAND_S = 900
 # Choice: a look costs a start of kubectl, and pods need the cores.
@@ -39,7 +38,7 @@ def refused(reason: str, action: Callable[[], object]) -> None:
         raise Failure(f"accepted, where '{reason}' was expected")
 
 
-def until(what: str, is_done: Callable[[], T | None], patience_s: float = 240) -> T:
+def until[T](what: str, is_done: Callable[[], T | None], patience_s: float = 240) -> T:
     """As `harness.wait`, at the pace of Kubernetes."""
 
     def after_a_pause() -> T | None:

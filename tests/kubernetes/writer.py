@@ -60,7 +60,7 @@ class Clients:
             lost = wait("the router to read all keys", partial(self._lost_by, writer))[0]
             check(not lost, f"{len(lost)} of {writer.count} acknowledged writes are lost: {lost[:5]}")
 
-    def _lost_by(self, writer: "Writer") -> tuple[list[str]]:
+    def _lost_by(self, writer: Writer) -> tuple[list[str]]:
         """In a tuple, so that an empty list ends the waiting too."""
         with self._login.at(*self._router, READ_S) as router:
             return (writer.lost(router),)

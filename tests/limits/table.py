@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from samples import SAMPLES
 
@@ -23,11 +23,11 @@ class Argument:
     type: str
     token: str
     flags: list[str]
-    parts: list["Argument"]
+    parts: list[Argument]
 
 
 # An optional argument or one alternative of a oneof, behind the arguments that contain it.
-Option: TypeAlias = tuple[Argument, ...]
+type Option = tuple[Argument, ...]
 
 
 @dataclass(frozen=True)

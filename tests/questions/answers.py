@@ -2,14 +2,13 @@
 
 import math
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from questions import SECOND_INDEX, Question
 
 from harness import Client, Error
 from harness.resp import Reply
 
-Row: TypeAlias = dict[Reply, Reply]
+type Row = dict[Reply, Reply]
 # What a result of FT.SEARCH has beside its fields: the option that asks for it, and its name in RESP3.
 EXTRAS = (("WITHSCORES", b"score"), ("WITHPAYLOADS", b"payload"), ("WITHSORTKEYS", b"sortkey"))
 KEY, SCORE = b"(key)", b"(score)"

@@ -2,10 +2,9 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 # A number, a number for each minute, or None: there is no such series.
-Value: TypeAlias = float | Callable[[int], float | None] | None
+type Value = float | Callable[[int], float | None] | None
 
 DAY_S = 86_400
 NODES = (0, 1)

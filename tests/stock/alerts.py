@@ -13,14 +13,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import yaml
 from alert_cases import CASES, NODES, Case, Series, Value
 
 from harness import ROOT, check, peers
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 RULES = Path(ROOT, "packaging", "monitoring", "alerts.yml")
 # Minutes. The slowest alert waits for an hour, and the longest window of a rate has half an hour.

@@ -85,7 +85,7 @@ class Pair:
     theirs: str
     options: Sequence[Word]
 
-    def adding(self, *options: Word) -> "Pair":
+    def adding(self, *options: Word) -> Pair:
         return Pair(self.theirs, [*self.options, *options])
 
     def ours(self, *words: Word, given: bytes = b"") -> Run:

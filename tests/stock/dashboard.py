@@ -21,15 +21,15 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import yaml
 
 from harness import ROOT, SERVER, Cluster, Server, check, checks, free_port, peers, start_together, wait
 from harness.resp import Word
 
-Json: TypeAlias = dict[str, Any]
-Figures: TypeAlias = dict[str, float]
+type Json = dict[str, Any]
+type Figures = dict[str, float]
 
 MONITORING = Path(ROOT, "packaging", "monitoring")
 POD_MONITOR = Path(ROOT, "packaging", "helm", "shoal", "templates", "pod-monitor.yaml")

@@ -25,7 +25,7 @@ from harness.ports import HOST
 # Uses the server at a port, and yields what it sees.
 Program = Callable[[int], Iterable[object]]
 
-JAVASCRIPT = "falkordb@6.6.2"
+JAVASCRIPT = "falkordb@6.9.3"
 PARAMETERS = {"text": "a \"b\" \\ 'c'\nä", "numbers": [1, -2.5, 1e-05, None], "map": {"a b": {"yes": True}}}
 TYPES = (
     "RETURN vecf32([1.5, 2]), point({latitude: 1.5, longitude: 2}), date('2020-02-29'), localtime('10:20:30'), "

@@ -14,10 +14,9 @@ from harness.builds import go_program, java_program
 from harness.peers import installed, npm_install
 
 PROGRAMS = Path(__file__).resolve().with_name("programs")
-# connect-redis 10 needs Node.js 22.
 NPM_PACKAGES = [
-    *("bullmq@5.81.6", "ioredis@6.2.0", "redis@6.4.0", "rate-limiter-flexible@11.7.1", "keyv@5.6.0", "@keyv/redis@5.1.6"),
-    *("connect-redis@9.0.0", "express-session@1.19.0", "socket.io@4.8.4", "@socket.io/redis-adapter@8.3.0"),
+    *("bullmq@6.9.14", "ioredis@6.2.0", "redis@6.4.0", "rate-limiter-flexible@11.10.0", "keyv@6.3.0", "@keyv/redis@6.3.0"),
+    *("connect-redis@11.0.0", "express-session@1.19.0", "socket.io@4.8.4", "@socket.io/redis-adapter@8.3.0"),
 ]
 
 

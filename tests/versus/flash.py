@@ -115,7 +115,7 @@ class RocksDB:
     def __init__(self, keys, memory):
         self.dir = tempfile.mkdtemp(prefix="versus-rocksdb-")
         self.folder, program = f"{self.dir}/db", f"{self.dir}/peer"
-        subprocess.run(["g++", "-O2", "-std=c++17", f"{HERE}/flash_rocksdb.cc", "-lrocksdb", "-o", program], check=True)
+        subprocess.run(["g++", "-O2", "-std=c++23", f"{HERE}/flash_rocksdb.cc", "-lrocksdb", "-o", program], check=True)
         command = map(str, ["taskset", "-c", s.SERVER_CPU, program, self.folder, keys, VALUE, memory])
         self.process = subprocess.Popen(list(command), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.process.stdout.readline()

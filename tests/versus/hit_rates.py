@@ -116,7 +116,7 @@ class Cache:
         counts = re.findall(r":keys=(\d+)", str(self.client.call("INFO", "keyspace")))
         self.key_counts.append(sum(map(int, counts)) - self.keys * self.row.lasting)
 
-    def follow(self, other: "Cache") -> None:
+    def follow(self, other: Cache) -> None:
         """Adjusts the limit to hold as many keys as the other. There is no limit until the other is full."""
         if self.room_bytes or other.figure("evicted_keys"):
             room_bytes = self.room_bytes or self.figure("used_memory") - self.base_bytes

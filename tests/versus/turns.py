@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from servers import OURS
 from several_shards import PEERS, System
@@ -24,7 +23,6 @@ CONTROL = "control"
 DURABILITIES = ("async", "in-sync", "in-sync-fsync")
 REPLICAS = 2
 
-T = TypeVar("T")
 # A figure of each turn, by the name of the server.
 Turns = dict[str, list[float]]
 
@@ -56,7 +54,7 @@ def programs_of(options: argparse.Namespace) -> Programs:
     return Programs({OURS: [SERVER], **others, CONTROL: [SERVER]}, peers)
 
 
-def chosen(options: argparse.Namespace, rows: Mapping[str, T]) -> dict[str, T]:
+def chosen[T](options: argparse.Namespace, rows: Mapping[str, T]) -> dict[str, T]:
     found = {label: row for label, row in rows.items() if any(text.lower() in label.lower() for text in options.only or [""])}
     check(found, "no label contains this text")
     return found
@@ -108,7 +106,7 @@ def thread_turns(system: System) -> int:
     return sum(int((task / "schedstat").read_text().split()[2]) for task in tasks)
 
 
-def in_turns(systems: Sequence[System], turns: int, measure: Callable[[System], T]) -> dict[str, list[T]]:
+def in_turns[T](systems: Sequence[System], turns: int, measure: Callable[[System], T]) -> dict[str, list[T]]:
     """Each turn begins with another system."""
     results: dict[str, list[T]] = {system.name: [] for system in systems}
     for turn in range(turns):

@@ -11,8 +11,7 @@ from pathlib import Path
 from harness import TARGET, check, peers
 
 STOCK = Path(__file__).resolve().parents[1]
-# Keyv 6 needs Node.js 22.
-NPM_PACKAGES = {"bullmq": ["bullmq@5.81.6"], "keyv": ["keyv@5.6.0", "@keyv/redis@5.1.6"]}
+NPM_PACKAGES = {"bullmq": ["bullmq@6.9.14", "ioredis@6.2.0"], "keyv": ["keyv@6.3.0", "@keyv/redis@6.3.0"]}
 
 
 def expect(found: object, wanted: object, what: str) -> None:

@@ -32,7 +32,7 @@
     <profile>
       <id>redisson</id>
       <dependencies>
-        <dependency><groupId>org.redisson</groupId><artifactId>redisson</artifactId><version>4.8.0</version></dependency>
+        <dependency><groupId>org.redisson</groupId><artifactId>redisson</artifactId><version>4.9.0</version></dependency>
       </dependencies>
     </profile>
     <profile>
@@ -40,7 +40,7 @@
       <dependencies>
         <dependency>
           <groupId>org.springframework.data</groupId><artifactId>spring-data-redis</artifactId>
-          <version>4.2.0</version>
+          <version>4.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.springframework.session</groupId><artifactId>spring-session-data-redis</artifactId>
