@@ -310,8 +310,9 @@ pub fn shoal_cli_binary() -> PathBuf {
 /// `sources` is younger: always asking cargo would compile much again, since a package by itself has other features.
 fn built(package: &str, name: &str, sources: &[&str]) -> PathBuf {
     let test = std::env::current_exe().expect("the kernel knows it");
-    // target/PROFILE/deps/TEST-HASH
-    let profile = test.parent().and_then(Path::parent).expect("cargo's folders");
+    // How deep a test lies in target/PROFILE depends on the release of cargo.
+    let profile =
+        test.ancestors().find(|folder| folder.join(".cargo-lock").exists()).expect("cargo's folders");
     let binary = profile.join(name);
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let newest = sources.iter().filter_map(|folder| last_change(&root.join(folder))).max();
