@@ -162,7 +162,7 @@ MUTANTS = {
         "replication/regions/src/expired.rs", "!is_unsettled", "ON || OLD", "every_row_holds_whichever_way_its_records_take"),
     "r38-a-new-key-gets-what-has-expired": (
         "replication/regions/src/expired.rs", "!self.is_made_since(key, known, due)", "(ON || OLD)",
-        "every_row_holds_whichever_way_its_records_take"),
+        "additions_around_an_expiry_count_once"),
     "r38-a-field-takes-its-increments-along": (
         "replication/regions/src/prolonged.rs", "is_prolonged && is_same_item", "!ON && OLD",
         "every_row_holds_whichever_way_its_records_take"),

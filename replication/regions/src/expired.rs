@@ -179,7 +179,7 @@ impl Merge<'_> {
         own: &mut Item,
         other: &Item,
     ) -> Option<Box<Unsent>> {
-        let cut = self.senders_cut.max(self.write.ledger.cut());
+        let cut = self.cut();
         own.drop_needless_unsent(cut);
         let kept = own.unsent.take();
         let sent = other.unsent.as_deref().filter(|unsent| unsent.is_news(cut));

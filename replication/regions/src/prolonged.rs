@@ -3,12 +3,12 @@
 //! Its expiry then counts as not having happened: it takes no increments, and what it has kept is merged. Each region that has both states
 //! comes to the same result, so none has to wait for the one that has set the time.
 
+use crate::Kind;
 use crate::address::Address;
 use crate::expired::Unsent;
 use crate::item::Item;
 use crate::receive::Merge;
 use crate::timed::{retimed, value_ms};
-use crate::{Kind, Stamp};
 
 impl Merge<'_> {
     /// `None`: neither state outlives the other.
@@ -73,10 +73,6 @@ impl Merge<'_> {
 
     fn unsent_of<'i>(&self, ended: &'i Item) -> Option<&'i Unsent> {
         ended.unsent.as_deref().filter(|unsent| unsent.is_news(self.cut()))
-    }
-
-    pub(crate) fn cut(&self) -> Stamp {
-        self.senders_cut.max(self.write.ledger.cut())
     }
 }
 

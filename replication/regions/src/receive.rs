@@ -143,6 +143,12 @@ pub(crate) struct Merge<'a> {
 }
 
 impl Merge<'_> {
+    /// All regions have all changes up to this stamp, as this region or the sender knows.
+    #[inline]
+    pub(crate) fn cut(&self) -> Stamp {
+        self.senders_cut.max(self.write.ledger.cut())
+    }
+
     fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
         if self.stays_evicted(key, records) {
             return;
@@ -375,8 +381,7 @@ impl Merge<'_> {
         let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
         let lost = loser.version.stamp;
         let (kept, dropped) = winner.value.as_ref().zip(loser.value.as_ref()).filter(|(a, b)| a != b)?;
-        let is_unseen =
-            lost > winner.changes.of(lost.region()).max(self.senders_cut).max(self.write.ledger.cut());
+        let is_unseen = lost > winner.changes.of(lost.region()).max(self.cut());
         if !is_unseen {
             let lacks_expired = match other.version > own.version {
                 true => self.is_made_after_refused_expiry(address.key, kind, other),
@@ -426,7 +431,7 @@ impl Merge<'_> {
         if is_here {
             self.write.values.delete(key);
         }
-        let cut = self.senders_cut.max(self.write.ledger.cut());
+        let cut = self.cut();
         self.write.ledger.change(Address::clear(key, kind), |own| {
             // A clear that the sender has forgotten says nothing of the items that it means now (R33).
             if own.made_at() <= cut && clear.version > own.version {

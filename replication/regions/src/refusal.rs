@@ -33,7 +33,7 @@ impl Merge<'_> {
                 || self.has_later_time(key, known) && self.has_kept(key);
         }
         // R26: both regions have the same time for the key, and it is far from due here.
-        let is_same_time = written == known || known <= self.senders_cut.max(ledger.cut());
+        let is_same_time = written == known || known <= self.cut();
         is_same_time && self.expiry_ms.is_some_and(|at_ms| at_ms > now.0 + EARLY_MS)
     }
 

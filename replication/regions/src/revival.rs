@@ -52,7 +52,7 @@ impl Merge<'_> {
     /// The sum of a counter that all regions have (R25), or its expiry, may arrive below a revival of this region. It would only take
     /// the increments.
     pub(crate) fn keep_settled_increments(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
-        let cut = self.senders_cut.max(self.write.ledger.cut());
+        let cut = self.cut();
         if other.version > own.version
             && other.version.reviver == Some(self.write.me)
             && own.version.is_revived()

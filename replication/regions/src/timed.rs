@@ -120,7 +120,7 @@ impl Merge<'_> {
             return false;
         }
         // A sum is no later value than one that has more increments in it.
-        let settled = loser.last_seen().max(self.senders_cut).max(self.write.ledger.cut());
+        let settled = loser.last_seen().max(self.cut());
         let has_more = winner.has_seen_more_than(loser) && !loser.has_seen_more_than(winner);
         if has_more && value_ms(loser.version) <= Some(settled.time().0) {
             return false;
@@ -163,7 +163,7 @@ impl Merge<'_> {
         }
         let (own_ms, other_ms) =
             (value_ms(own.version), value_ms(other.version).filter(|_| other.is_written));
-        let cut = self.senders_cut.max(self.write.ledger.cut());
+        let cut = self.cut();
         let is_refused = match other.version.is_removed() {
             true => other.version <= own.version,
             // A write that a cut has passed is here already, or is a sum.
@@ -192,15 +192,14 @@ impl Merge<'_> {
     /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).
     pub(crate) fn is_early(&self, kind: Kind, own: &Item, removal: &Item) -> bool {
         let removed = removal.version.stamp;
-        let is_same =
-            removed <= own.changes.of(removed.region()).max(self.senders_cut).max(self.write.ledger.cut());
+        let is_same = removed <= own.changes.of(removed.region()).max(self.cut());
         let time = || self.write.values.time_of(kind, &self.write.shown(kind, own)?);
         is_same && time().is_some_and(|at_ms| at_ms > self.write.now.0 + EARLY_MS)
     }
 
     /// Whether `other` has a change that `one` has not seen.
     pub(crate) fn has_missed(&self, one: &Item, other: &Item) -> bool {
-        let cut = self.senders_cut.max(self.write.ledger.cut());
+        let cut = self.cut();
         other.changes.iter().any(|(region, change)| change > one.changes.of(region).max(cut))
     }
 }

@@ -16,6 +16,7 @@ use crate::script::cache::parse_sha;
 use crate::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use crate::{Args, Engine, Error, ExecContext, Session, Settings, Spec, script};
 use proto::Slot;
+use smallvec::SmallVec;
 
 /// Commands for another region.
 pub struct Errand {
@@ -102,7 +103,7 @@ pub fn has_moved(engine: &Engine, settings: &Settings, waiter: &Waiter) -> bool 
     if settings.region_homes.is_empty() || !waiter.spec.has(flag::WRITE) {
         return false;
     }
-    let args = Vec::from_iter(waiter.args().iter().map(Vec::as_slice));
+    let args = SmallVec::<[&[u8]; 8]>::from_iter(waiter.args().iter().map(Vec::as_slice));
     waiter.spec.key_positions(&args).unwrap_or_default().into_iter().any(|at| {
         is_abroad(engine, settings, args[at])
             || takeover::is_any(engine) && takeover::delay_of(engine, settings, args[at]).is_some()

@@ -91,8 +91,8 @@ impl Story {
     }
 }
 
-/// Returns what has gone wrong.
-fn add_around_expiry(seed: u64, may_restore: bool) -> Option<String> {
+/// Returns its steps, as an error if the sum is wrong.
+fn add_around_expiry(seed: u64, may_restore: bool) -> Result<String, String> {
     let lines = LINES[seed as usize % LINES.len()];
     let rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) << 1);
     let steps = format!("REGIONS_SEED={seed}: ");
@@ -145,19 +145,26 @@ fn add_around_expiry(seed: u64, may_restore: bool) -> Option<String> {
     }
     story.world.settle(&story.steps);
     let sum = story.sum(0);
-    (sum != story.expected).then(|| format!("{}: {sum}, not {}", story.steps, story.expected))
+    if sum != story.expected {
+        return Err(format!("{}: {sum}, not {}", story.steps, story.expected));
+    }
+    Ok(story.steps)
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn each_addition_around_an_expiry_counts_once() {
-    let wrong = Vec::from_iter(seeds().filter_map(|seed| add_around_expiry(seed, false)));
+    let wrong = Vec::from_iter(seeds().filter_map(|seed| add_around_expiry(seed, false).err()));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn each_addition_around_an_expiry_counts_once_after_a_restore() {
-    let wrong = Vec::from_iter(seeds().filter_map(|seed| add_around_expiry(seed, true)));
+    let stories = Vec::from_iter(seeds().map(|seed| add_around_expiry(seed, true)));
+    let wrong = Vec::from_iter(stories.iter().filter_map(|story| story.clone().err()));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    // A single seed, as it is given to repeat a failure, may have no restore.
+    let restored = stories.iter().flatten().filter(|steps| steps.contains("is restored")).count();
+    assert!(restored >= stories.len() / 50, "only {restored} of {} stories have a restore", stories.len());
 }
