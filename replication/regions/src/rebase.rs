@@ -54,9 +54,10 @@ impl RegionLedger {
         let yields = self.progress.writers.as_ref().is_some_and(|own| own.yields_to.contains(resync.from));
         let held = self.with_exact_start(history, me);
         let sieve = Sieve { me, own: &held, theirs: &resync.history, yields };
-        let (mut sent, mut news) = (sent_keys(resync, values), BTreeMap::new());
-        for (key, records) in self.records_by_key(values) {
+        let (mut sent, mut news, mut hidden) = (sent_keys(resync, values), BTreeMap::new(), BTreeMap::new());
+        for (key, mut records) in self.records_by_key(values) {
             let theirs = sent.get(&key[..]);
+            hidden.extend(sieve.take_hidden_ranges(&mut records, theirs));
             let own = sieve.news(records, theirs.unwrap_or(&SentKey::default()), values, now);
             let own = own.ok_or_else(|| ResyncRefusal::Undecided(key.clone()))?;
             if !own.is_empty() {
@@ -100,7 +101,10 @@ impl RegionLedger {
             }
         }
         let (mut incoming, mut own_news, clock) = (Vec::new(), Vec::new(), self.progress.clock());
-        for (address, item) in &resync.records {
+        for (address, range) in &hidden {
+            self.restore(Some(clock), address.get(), range.clone());
+        }
+        for (address, item) in resync.records.iter().filter(|(address, _)| !hidden.contains_key(address)) {
             match kept.contains(address.get().key) || refused.contains(address) {
                 true if item.changes.iter().next().is_some() => {
                     incoming.push((
@@ -449,6 +453,24 @@ fn show(values: &mut dyn Values, key: &[u8], theirs: &SentKey<'_>, me: Region, n
 }
 
 impl Sieve<'_> {
+    /// Takes the ranges out of a key's records that a later write or removal hides here. Returns those that the sender lacks, which stay
+    /// as they are: they show again if that removal loses, and must not seem new when another region sends them (R22).
+    fn take_hidden_ranges(&self, records: &mut OwnRecords, theirs: Option<&SentKey<'_>>) -> OwnRecords {
+        let whole =
+            records.iter().find(|(address, _)| matches!(address.get().part, Part::Item(Kind::Whole(_))));
+        let whole_time = whole.map(|(_, whole)| time_of(whole)).unwrap_or_default();
+        let is_hidden = |(address, range): &mut (OwnedAddress, Item)| {
+            matches!(address.get().part, Part::Range(_)) && top_of(range) < whole_time
+        };
+        let is_lacked = |(address, range): &(OwnedAddress, Item)| {
+            let Address { part, name, .. } = address.get();
+            let sent = theirs.and_then(|theirs| theirs.records.get(&(part, name)));
+            self.of_version(range) == Presence::Missing
+                && sent.is_none_or(|sent| sent.version < range.version)
+        };
+        records.extract_if(.., is_hidden).filter(is_lacked).collect()
+    }
+
     /// Of the records of one key, what the sender lacks. `None`: that cannot be said.
     fn news(
         &self,
@@ -467,14 +489,11 @@ impl Sieve<'_> {
                 && !is_by_old_time(item)
                 && self.of_version(item) == Presence::Missing
         });
-        let whole =
-            records.iter().find(|(address, _)| matches!(address.get().part, Part::Item(Kind::Whole(_))));
-        let whole_time = whole.map(|(_, whole)| time_of(whole)).unwrap_or_default();
         let mut news = Vec::new();
         for (address, mut item) in records {
             let Address { part, name, .. } = address.get();
             let mut is_void = match part {
-                Part::Range(_) => top_of(&item) < whole_time,
+                Part::Range(_) => false,
                 Part::Expiry => item.version.is_removed() && lives_there && !is_replaced,
                 // The same holds for an item with a time of its own.
                 Part::Item(kind @ Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
