@@ -160,6 +160,9 @@ MUTANTS = {
         "a_key_that_is_made_anew_outlives_its_former_time_in_a_region_that_hears_only_of_its_items"),
     "r38-unsent-values-expire": (
         "replication/regions/src/expired.rs", "!is_unsettled", "ON || OLD", "every_row_holds_whichever_way_its_records_take"),
+    "r35-writer-below-its-position": (
+        "replication/regions/src/resync.rs", "self.progress.below_writer() >= position", "ON || OLD",
+        "a_restored_region_writes_above_its_position_in_each_region"),
     "r38-a-new-key-gets-what-has-expired": (
         "replication/regions/src/expired.rs", "!self.is_made_since(key, known, due)", "(ON || OLD)",
         "additions_around_an_expiry_count_once"),

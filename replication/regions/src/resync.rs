@@ -221,7 +221,10 @@ impl RegionLedger {
                         .record(address.get())
                         .is_some_and(|own| own.changes.of(me) >= change && !has_dropped)
         };
-        if own.reach_in(theirs) == theirs.until(theirs.confirmed) && resync.records.iter().all(is_known) {
+        // The sender's position hides changes up to it, also if another resync has brought all that stands behind it.
+        let position = theirs.until(theirs.confirmed);
+        let is_above_position = self.progress.below_writer() >= position;
+        if own.reach_in(theirs) == position && is_above_position && resync.records.iter().all(is_known) {
             return Received::default();
         }
         // As in a batch, a record counts only if it may bring something (R7).

@@ -332,7 +332,7 @@ fn writers_agree_after_one_region_is_restored() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_after_copies_have_spoken() {
-    run_all(Faults::Copies, &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084]);
+    run_all(Faults::Copies, &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084, 1_103_649]);
 }
 
 #[test]
@@ -365,7 +365,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
-    for seed in seeds(2000).chain([27_059, 39_873, 50_422]) {
+    for seed in seeds(2000).chain([27_059, 39_873, 50_422, 1_106_714]) {
         let (mut history, mut older) = (History::new(seed, None), Maps::default());
         run_plain(&mut older, "SET older 1");
         for site in history.world.sites.values_mut() {
@@ -384,7 +384,7 @@ fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_strings_with_ranges() {
-    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489]) {
+    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955]) {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
@@ -488,6 +488,35 @@ fn a_region_that_waits_for_a_string_answers_no_recall_with_the_ranges_that_it_ha
             world.flow(from, to, RegionSet::default());
         }
         assert_eq!(text_after_recalls(world), "aXc");
+    }
+}
+
+#[test]
+fn a_restored_region_writes_above_its_position_in_each_region() {
+    for is_written_early in [false, true] {
+        let mut world = World::new(3);
+        world.use_writers(1);
+        let file = world.site(0).primary.clone();
+        world.site(1).skew_ms = 300;
+        world.run(1, "SET other b");
+        // Region 1 hears of the writer of region 0 only while that is pending, and region 2 gets its position.
+        for (from, to) in [[(1, 0), (0, 1)], [(2, 0), (0, 2)]].map(|both| both.repeat(3)).concat() {
+            world.flow(from, to, RegionSet::default());
+        }
+        world.restore(0, &file);
+        if is_written_early {
+            world.run(0, "SET k v");
+        }
+        for from in [1, 2] {
+            while !world.site(0).primary.slot.ledger.is_synced_with(region(from)) {
+                assert!(world.flow(from, 0, RegionSet::default()));
+            }
+        }
+        if !is_written_early {
+            world.run(0, "SET k v");
+        }
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), "v");
     }
 }
 
