@@ -104,7 +104,9 @@ impl Merge<'_> {
             return;
         }
         let mut all = revival.clone();
-        if own.unsent.is_some() && !self.is_of_former_key(key, removal) {
+        // A key that this region has made after its own expiry says nothing of the key that another region revives.
+        let is_own_expiry = other.version > own.version;
+        if own.unsent.is_some() && (is_own_expiry || !self.is_of_former_key(key, removal)) {
             all.join_totals_behind(removal, self.cut());
         }
         if all.as_seen_by(removal).added().is_some() {
