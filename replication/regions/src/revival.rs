@@ -75,19 +75,18 @@ impl Merge<'_> {
         if !is_revived_here || own.version.is_removed() || other.is_removed_by_command() {
             return;
         }
-        if is_below && other.version.is_revived() && !other.version.is_removed() {
-            // Its value may have increments that this region has not had.
-            own.join_totals_behind(other, cut);
-        }
         // A region that only stands in for this one may have missed some increments.
-        let taken = own.as_seen_by(other);
         let is_rival = other.version > own.version
             && other.version == Version { reviver: other.version.reviver, ..own.version }
             && own.counter.is_some()
-            && !other.has_seen_more_than(own)
+            && (own.has_seen_more_than(other) || !other.has_seen_more_than(own))
             && own.value != other.value
             && self.has_set_time(key);
-        if is_rival || is_below && taken.added().is_some() {
+        if is_rival || is_below && other.version.is_revived() && !other.version.is_removed() {
+            // Its value may have increments that this region has not had.
+            own.join_totals_behind(other, cut);
+        }
+        if is_rival || is_below && own.as_seen_by(other).added().is_some() {
             self.write_what_is_taken(kind, own, other, own.version.removed(cut).revived(self.write.me));
         }
     }
