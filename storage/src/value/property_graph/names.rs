@@ -2,6 +2,7 @@
 
 use super::account::{Account, allocated, bytes_of};
 use super::editor::Fault;
+use crc32c::crc32c_append;
 use std::sync::Arc;
 
 /// So no name has the number `u16::MAX`.
@@ -18,6 +19,8 @@ struct Table {
     ends: Vec<u32>,
     /// By length, then by bytes.
     sorted: Vec<u16>,
+    /// Of the names in their order.
+    checksum: u32,
 }
 
 impl Names {
@@ -42,6 +45,9 @@ impl Names {
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         (0..self.len() as u16).map(|id| self.name(id))
     }
+    pub(super) fn checksum(&self) -> u32 {
+        self.0.as_ref().map_or(0, |table| table.checksum)
+    }
     #[inline]
     pub(super) fn has(&self, id: u16) -> bool {
         usize::from(id) < self.len()
@@ -63,6 +69,8 @@ impl Names {
         table.text.push_str(name);
         table.ends.push(table.text.len() as u32);
         table.sorted.insert(at, id);
+        table.checksum = crc32c_append(table.checksum, &(name.len() as u32).to_le_bytes());
+        table.checksum = crc32c_append(table.checksum, name.as_bytes());
         account.bytes = account.bytes - bytes + self.heap_bytes();
         Ok(id)
     }

@@ -70,6 +70,15 @@ impl Version {
     pub fn keys(&self) -> &Names {
         &self.names[KEYS]
     }
+    /// A checksum of its labels, types and keys, by which clients check the names that they have cached. It is 0 without any.
+    #[doc(hidden)]
+    pub fn schema_version(&self) -> u32 {
+        if self.names.iter().all(Names::is_empty) {
+            return 0;
+        }
+        let checksums = self.names.each_ref().map(|names| names.checksum().to_le_bytes());
+        crc32c::crc32c(checksums.as_flattened()).max(1)
+    }
 
     #[inline]
     pub(super) fn table(&self, entity: Entity) -> &Table {

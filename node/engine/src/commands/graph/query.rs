@@ -18,6 +18,7 @@ pub const QUERY: Command = Command {
         Arg::string("query"),
         Arg::word("compact", "--COMPACT").optional(),
         Arg::integer("timeout").token("TIMEOUT").optional(),
+        Arg::integer("version").token("VERSION").optional(),
     ],
     tips: READ.tips,
     run: Handler::Keys(|cx| query(cx, "graph.QUERY", Mode::Rows, true)),
@@ -61,8 +62,15 @@ fn query(cx: &mut Cx, name: &str, mode: Mode, may_write: bool) -> Result<(), Err
         now_ms: cx.keys.now_ms,
         seed: cx.rng.next_u64(),
     };
-    let task = Task::new(cx, Action::Query { options, may_write });
+    let task = Task::new(cx, Action::Query { options, may_write, schema_version: schema_version(cx)? });
     attempt::run(cx, Task { timeout_ms: timeout_ms(cx)?.unwrap_or(task.timeout_ms), ..task })
+}
+
+/// The option VERSION, with which a client says which names of labels, types and keys it has cached.
+fn schema_version(cx: &Cx) -> Result<Option<u32>, Error> {
+    let Some(at) = (3..cx.args.len()).rfind(|at| cx.is_word(*at, "VERSION")) else { return Ok(None) };
+    let version = cx.args.get(at + 1).and_then(|text| u32::try_from(parse_u64(text)?).ok());
+    version.map(Some).ok_or(Error::text("Failed to parse graph version value"))
 }
 
 /// The option TIMEOUT. As in FalkorDB, 0 stands for the default.

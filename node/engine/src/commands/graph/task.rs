@@ -11,7 +11,7 @@ use std::sync::Arc;
 use storage::value::property_graph::Version;
 
 pub(super) enum Action {
-    Query { options: Options, may_write: bool },
+    Query { options: Options, may_write: bool, schema_version: Option<u32> },
     Constrain { is_create: bool, statement: ConstraintStatement },
     Bulk { is_begin: bool },
     Apply { serial: u64 },
@@ -95,7 +95,9 @@ impl Task {
         cache: &Cache,
         work: &Work,
     ) -> graph::Result<()> {
-        let (Action::Query { options, may_write }, None) = (&self.action, &self.query) else { return Ok(()) };
+        let (Action::Query { options, may_write, .. }, None) = (&self.action, &self.query) else {
+            return Ok(());
+        };
         let query = Query::parse(args[2], cache, work)?;
         self.writes = query.writes() && !matches!(options.mode, Mode::Explain);
         if self.writes && !may_write {
@@ -116,6 +118,12 @@ impl Task {
     ) -> graph::Result<Option<Commit>> {
         let Some(version) = version else { return self.run(args, Some(&Version::default()), work, out) };
         match &self.action {
+            Action::Query { schema_version: Some(cached), .. } if *cached != version.schema_version() => {
+                out.array(2);
+                out.error("version mismatch");
+                out.int(version.schema_version().into());
+                Ok(None)
+            }
             Action::Query { options, .. } => {
                 let query = self.query.as_ref().expect("it is prepared");
                 query.run_with_folder(version, options, self.folder.clone(), work, out)

@@ -49,6 +49,36 @@ fn nodes(runner: &mut Runner) -> String {
     reply.lines().find_map(|line| line.strip_prefix(':')).unwrap_or(&reply).into()
 }
 
+/// What the graph `g` answers a client that has cached no names.
+fn schema_version(runner: &mut Runner) -> String {
+    let reply = runner.run("GRAPH.RO_QUERY g RETURN(1) version 0");
+    assert!(reply.contains("-version mismatch"), "{reply}");
+    reply.lines().find_map(|line| line.strip_prefix(':')).unwrap().into()
+}
+
+#[test]
+fn a_query_for_other_names_than_the_graph_has_does_not_run() {
+    let mut runner = node();
+    assert!(runner.run("GRAPH.QUERY g CREATE(:A{x:1}) version 0").contains("Nodes created: 1"));
+    let first = schema_version(&mut runner);
+    assert!(runner.run("GRAPH.QUERY g CREATE(:A{x:2}) version 0").contains("-version mismatch"));
+    assert_eq!(nodes(&mut runner), "2");
+    assert!(
+        runner.run(&format!("GRAPH.QUERY g CREATE(:A{{x:2}}) VERSION {first}")).contains("Nodes created: 1")
+    );
+    runner.run("GRAPH.COPY g copy");
+    assert!(!runner.run(&format!("GRAPH.RO_QUERY copy RETURN(1) version {first}")).contains("mismatch"));
+
+    let mut versions = vec![first];
+    for pattern in ["(:x{A:1})", "(:A{y:1})", "(:A:B)", "(:B:A)", "(:AB)", "()-[:AB]->()"] {
+        runner.run("DEL g");
+        runner.run(&format!("GRAPH.QUERY g CREATE{pattern}"));
+        let version = schema_version(&mut runner);
+        assert!(!versions.contains(&version), "{pattern}");
+        versions.push(version);
+    }
+}
+
 #[test]
 fn a_file_is_read_by_a_job_and_replicas_get_its_changes() {
     let (mut runner, disk) = (node(), Arc::new(MemDisk::default()));
@@ -73,6 +103,8 @@ fn errors_are_those_of_falkordb() {
         ("RO_QUERY none CREATE()", "ERR Invalid graph operation on empty key"),
         ("RO_QUERY g CREATE()", "graph.RO_QUERY is to be executed only on read-only queries"),
         ("QUERY g RETURN(1) TIMEOUT -1", "Failed to parse query timeout value"),
+        ("QUERY g RETURN(1) version 4294967296", "Failed to parse graph version value"),
+        ("QUERY g RETURN(1) version", "Failed to parse graph version value"),
         ("QUERY g RETURN(1) timeout 101", "The query TIMEOUT parameter value cannot exceed"),
         ("DELETE s", "ERR Invalid graph operation on empty key"),
         ("COPY none s", "destination key already exists"),
