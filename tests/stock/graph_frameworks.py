@@ -81,17 +81,24 @@ async def graphiti_fill(memory: Any) -> tuple[list[Any], list[Any]]:
     episode = node(n.EpisodicNode, "talk", entity_edges=[facts[0].uuid], **told)
     mentions = [edge(e.EpisodicEdge, "talk", name) for name in ("Ada", "Charles")]
     await add_nodes_and_edges_bulk(memory.driver, [episode], mentions, entities[:3], facts[:2], memory.embedder)
-    others = [node(n.CommunityNode, "engine", name_embedding=embed(QUESTION)), edge(e.CommunityEdge, "engine", "Charles")]
-    others += [node(n.SagaNode, "saga"), edge(e.HasEpisodeEdge, "saga", "talk")]
-    for item in (*entities, *facts, episode, *mentions, *others):
-        await item.save(memory.driver)
+    for store, items in (
+        (memory.nodes.entity, entities),
+        (memory.edges.entity, facts),
+        (memory.nodes.episode, [episode]),
+        (memory.edges.episodic, mentions),
+        (memory.nodes.community, [node(n.CommunityNode, "engine", name_embedding=embed(QUESTION))]),
+        (memory.edges.community, [edge(e.CommunityEdge, "engine", "Charles")]),
+        (memory.nodes.saga, [node(n.SagaNode, "saga")]),
+        (memory.edges.has_episode, [edge(e.HasEpisodeEdge, "saga", "talk")]),
+    ):
+        for item in items:
+            await store.save(item)
     return entities, facts
 
 
 async def graphiti_steps(port: int) -> AsyncIterator[object]:
     from graphiti_core import Graphiti, cross_encoder, embedder, llm_client
     from graphiti_core.driver.falkordb_driver import FalkorDriver
-    from graphiti_core.search import search_config_recipes as recipes
     from graphiti_core.search import search_utils as search
     from graphiti_core.search.search_filters import ComparisonOperator, DateFilter, SearchFilters
     from graphiti_core.utils.maintenance import clear_data, community_operations
@@ -100,36 +107,41 @@ async def graphiti_steps(port: int) -> AsyncIterator[object]:
         async def create(self, input_data: list[str]) -> list[float]:
             return embed(input_data[0])
 
+        async def create_batch(self, input_data_list: list[str]) -> list[list[float]]:
+            return [embed(text) for text in input_data_list]
+
     driver, groups, plain = FalkorDriver(HOST, port, database="agent"), ["agent"], SearchFilters()
-    model, ranker = NonCallableMock(llm_client.LLMClient), NonCallableMock(cross_encoder.CrossEncoderClient)
-    memory = Graphiti(graph_driver=driver, embedder=Words(), llm_client=model, cross_encoder=ranker)
+    model, ranker = NonCallableMock(llm_client.LLMRuntime), NonCallableMock(cross_encoder.CrossEncoderClient)
+    memory = Graphiti(graph_driver=driver, embedder=Words(), llm_runtime=model, cross_encoder=ranker)
     await memory.build_indices_and_constraints()
     entities, facts = await graphiti_fill(memory)
     wait_for_indexes(port)
-    yield some(await entities[0].get_by_group_ids(driver, groups, with_embeddings=True))
+    yield some(await memory.nodes.entity.get_by_group_ids(groups, with_embeddings=True))
+    # No relationship leads to Ada. FalkorDB leaves those out here, although the pattern has no direction.
     yield (
-        some(await facts[0].get_by_node_uuid(driver, "Charles")),
-        some(await facts[0].get_between_nodes(driver, "Ada", "Charles")),
+        some(await memory.edges.entity.get_by_node_uuid("Ada", group_id="agent")),
+        some(await memory.edges.entity.get_between_nodes("Ada", "Charles", group_id="agent")),
     )
     yield some(await memory.retrieve_episodes(WHEN, group_ids=groups, saga="saga"))
-    yield some(await memory.get_nodes_and_edges_by_episode(["talk"]))
+    yield some(await memory.get_nodes_and_edges_by_episode(["talk"], group_id="agent"))
     since = [[DateFilter(date=WHEN, comparison_operator=ComparisonOperator.greater_than_equal)]]
     for chosen in (plain, SearchFilters(node_labels=["Thing"], edge_types=["KNOWS"], valid_at=since)):
-        yield some(await memory.search(QUESTION, center_node_uuid="Ada", group_ids=groups, search_filter=chosen))
+        near = {"reranker": "node_distance", "center_node_uuid": "Ada"}
+        yield some((await memory.search(QUESTION, group_ids=groups, search_filters=chosen, **near)).edges)
         yield some(await search.edge_fulltext_search(driver, QUESTION, chosen, groups))
         yield some(await search.node_fulltext_search(driver, "programs", chosen, groups))
-        yield some(await search.edge_similarity_search(driver, embed(QUESTION), None, None, chosen, groups))
+        yield some(await search.edge_similarity_search(driver, embed(QUESTION), chosen, groups))
         yield [node.name for node in await search.node_similarity_search(driver, embed(QUESTION), chosen, groups)]
         yield some({edge.uuid for edge in await search.edge_bfs_search(driver, ["Ada"], 2, chosen, groups)})
         yield some({node.uuid for node in await search.node_bfs_search(driver, ["talk"], chosen, 2, groups)})
-    for recipe in (recipes.COMBINED_HYBRID_SEARCH_RRF, recipes.COMBINED_HYBRID_SEARCH_MMR):
-        found = await memory.search_(QUESTION, recipe, groups)
-        yield [some(part) for part in (found.nodes, found.edges, found.episodes, found.communities)]
+    for reranker, scope in (("rrf", ["nodes", "edges", "episodes", "communities"]), ("mmr", ["nodes", "edges", "communities"])):
+        found = await memory.search(QUESTION, group_ids=groups, scope=scope, reranker=reranker)
+        yield [some(getattr(found, part)) for part in scope]
     yield await search.episode_mentions_reranker(driver, [[*ABOUT]]), await search.node_distance_reranker(driver, [*ABOUT], "Ada")
     yield some(await search.get_communities_by_nodes(driver, entities))
-    yield some(await community_operations.determine_entity_community(driver, entities[0]))
+    yield some(await community_operations.get_community_clusters(driver, groups))
     graph = falkordb.FalkorDB(HOST, port).select_graph("agent")
-    for removal in (memory.remove_episode("talk"), entities[3].delete(driver), clear_data(driver, groups)):
+    for removal in (memory.remove_episode("talk", group_id="agent"), memory.nodes.entity.delete(entities[3]), clear_data(driver, groups)):
         await removal
         yield unordered(graph.query("MATCH (n) OPTIONAL MATCH (n)-[e]->() RETURN n.uuid, e.uuid").result_set)
     await driver.delete_all_indexes()
@@ -212,4 +224,4 @@ def llama_index(port: int) -> Iterator[object]:
 
 
 if __name__ == "__main__":
-    compare([graphiti, langchain], [llama_index])
+    compare([langchain], [graphiti, llama_index])
