@@ -27,6 +27,14 @@ pub(crate) struct Unsent {
     pub item: Item,
 }
 
+/// What a merge of two kept states needs.
+#[derive(Clone, Copy)]
+struct Context<'a> {
+    kind: Kind,
+    values: &'a dyn Values,
+    cut: Stamp,
+}
+
 impl Unsent {
     pub fn is_news(&self, cut: Stamp) -> bool {
         self.last > cut
@@ -36,10 +44,10 @@ impl Unsent {
     }
 
     /// Merges a later write of a counter. Once that is merged with the removal, it seems to have seen the increments that have expired.
-    fn with(mut self: Box<Unsent>, state: &Item, kind: Kind, values: &dyn Values) -> Box<Unsent> {
+    fn with(mut self: Box<Unsent>, state: &Item, context: Context<'_>) -> Box<Unsent> {
         let is_later = state.version.is_revived() || value_ms(state.version) > value_ms(self.item.version);
         if self.item.counter.is_some() && is_later && !state.version.is_removed() {
-            self.merge_state(state, kind, values);
+            self.merge_state(state, context);
         }
         self
     }
@@ -51,7 +59,12 @@ impl Unsent {
             || state.version.is_retimed() && value_ms(state.version) <= value_ms(self.item.version)
     }
 
-    fn merge_state(&mut self, state: &Item, kind: Kind, values: &dyn Values) {
+    fn merge_state(&mut self, state: &Item, Context { kind, values, cut }: Context<'_>) {
+        let revived = self.item.revival_above(state, cut).or_else(|| state.revival_above(&self.item, cut));
+        if let Some(revived) = revived {
+            self.item = revived;
+            return;
+        }
         let both = self.item.value.as_ref().zip(state.value.as_ref());
         let union = both.and_then(|(own, other)| values.union(kind, own, other));
         if !self.item.join_sum(state, kind, values) {
@@ -64,13 +77,13 @@ impl Unsent {
         }
     }
 
-    fn add_write(&mut self, write: &Item, kind: Kind, values: &dyn Values) {
-        self.merge_state(write, kind, values);
+    fn add_write(&mut self, write: &Item, context: Context<'_>) {
+        self.merge_state(write, context);
         self.last = self.last.max(write.changes.greatest());
     }
 
-    fn merge(&mut self, other: &Unsent, kind: Kind, values: &dyn Values) {
-        self.merge_state(&other.item, kind, values);
+    fn merge(&mut self, other: &Unsent, context: Context<'_>) {
+        self.merge_state(&other.item, context);
         self.last = self.last.max(other.last);
         if other.at > self.at {
             (self.at, self.key_time) = (other.at, other.key_time);
@@ -79,6 +92,20 @@ impl Unsent {
 }
 
 impl Item {
+    /// This revival with the increments that a lower expiry has taken, on top of its value. A plain merge would leave them taken.
+    fn revival_above(&self, expiry: &Item, cut: Stamp) -> Option<Item> {
+        let is_revival =
+            self.version.is_revived() && !self.version.is_removed() && !self.version.is_retimed();
+        let is_below = expiry.is_removed_by_expiry() && expiry.version < self.version;
+        if !is_revival || !is_below || !expiry.has_seen_more_than(self) {
+            return None;
+        }
+        let mut all = Item { unsent: None, ..self.clone() };
+        all.join_totals_behind(expiry, cut);
+        all.changes.join(&expiry.changes);
+        Some(all)
+    }
+
     /// Its sum (R25), if a merge with this revival would drop that, and leave the increments in it taken.
     fn sum_below_revival(&self, revival: &Item) -> Option<Vec<u8>> {
         let wins =
@@ -160,7 +187,7 @@ impl Write<'_> {
                 }
                 unsent = earlier;
             }
-            Some(earlier) => unsent.merge(&earlier, kind, self.values),
+            Some(earlier) => unsent.merge(&earlier, Context { kind, values: self.values, cut }),
             None => {}
         }
         let bytes = unsent.bytes();
@@ -213,17 +240,17 @@ impl Merge<'_> {
         (own, mut kept): (&Item, Option<Box<Unsent>>),
         (other, sent): (&Item, Option<&Unsent>),
     ) -> Option<Box<Unsent>> {
-        let values = &*self.write.values;
+        let context = Context { kind, values: &*self.write.values, cut: self.cut() };
         if let Some(kept) = kept.as_mut().filter(|_| other.counter.is_none() && self.takes_unseen(own, other))
         {
-            kept.add_write(other, kind, values);
+            kept.add_write(other, context);
         }
-        let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other, kind, values)) };
+        let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other, context)) };
         if self.takes_unseen(other, own) && (kept.is_none() || own.counter.is_none()) {
-            all.add_write(own, kind, values);
+            all.add_write(own, context);
         }
-        let Some(mut kept) = kept else { return Some(all.with(own, kind, values)) };
-        kept.merge(&all, kind, values);
+        let Some(mut kept) = kept else { return Some(all.with(own, context)) };
+        kept.merge(&all, context);
         Some(kept)
     }
 

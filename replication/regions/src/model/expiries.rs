@@ -433,7 +433,7 @@ fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, 
 fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
     for seed in seeds(2000).chain([
         2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 700_167, 803_395,
-        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915,
+        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571,
     ]) {
         let command = ["SADD a U", "INCRBY a U", "RPUSH a U", "HINCRBY a f U"][seed as usize % 4];
         expect_all_while_kept_alive(seed, command, "EXPIREAT a", &[20, 60, 150]);
