@@ -119,6 +119,9 @@ def busy_store(minio: Minio, folder: Path) -> None:
     faults: dict[str, list[str]] = {"PUT": [], "LIST": [], "GET": []}
 
     class Proxy(BaseHTTPRequestHandler):
+        error_content_type = "application/xml"
+        error_message_format = "<Error><Code>%(message)s</Code></Error>"
+
         def relay(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             due = faults.get("LIST" if "list-type" in self.path else self.command)
@@ -130,7 +133,7 @@ def busy_store(minio: Minio, folder: Path) -> None:
                 self.send_error(503, "SlowDown")
                 return
             if fault == "full":
-                self.send_error(400, "QuotaExceeded", "QuotaExceeded")
+                self.send_error(400, "QuotaExceeded")
                 return
             store = http.client.HTTPConnection(minio.host, minio.port)
             store.request(self.command, self.path, body, dict(self.headers))
