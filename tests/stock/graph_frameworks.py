@@ -58,7 +58,7 @@ def graphiti(port: int) -> Iterable[object]:
     return asyncio.run(run())
 
 
-async def graphiti_fill(memory: Any) -> tuple[list[Any], list[Any]]:
+async def graphiti_fill(memory: Any) -> list[Any]:
     from graphiti_core import edges as e
     from graphiti_core import nodes as n
     from graphiti_core.utils.bulk_utils import add_nodes_and_edges_bulk
@@ -93,7 +93,7 @@ async def graphiti_fill(memory: Any) -> tuple[list[Any], list[Any]]:
     ):
         for item in items:
             await store.save(item)
-    return entities, facts
+    return entities
 
 
 async def graphiti_steps(port: int) -> AsyncIterator[object]:
@@ -114,7 +114,7 @@ async def graphiti_steps(port: int) -> AsyncIterator[object]:
     model, ranker = NonCallableMock(llm_client.LLMRuntime), NonCallableMock(cross_encoder.CrossEncoderClient)
     memory = Graphiti(graph_driver=driver, embedder=Words(), llm_runtime=model, cross_encoder=ranker)
     await memory.build_indices_and_constraints()
-    entities, facts = await graphiti_fill(memory)
+    entities = await graphiti_fill(memory)
     wait_for_indexes(port)
     yield some(await memory.nodes.entity.get_by_group_ids(groups, with_embeddings=True))
     # No relationship leads to Ada. FalkorDB leaves those out here, although the pattern has no direction.
@@ -141,7 +141,11 @@ async def graphiti_steps(port: int) -> AsyncIterator[object]:
     yield some(await search.get_communities_by_nodes(driver, entities))
     yield some(await community_operations.get_community_clusters(driver, groups))
     graph = falkordb.FalkorDB(HOST, port).select_graph("agent")
-    for removal in (memory.remove_episode("talk", group_id="agent"), memory.nodes.entity.delete(entities[3]), clear_data(driver, groups)):
+    for removal in (
+        memory.remove_episode("talk", group_id="agent"),
+        memory.nodes.entity.delete(entities[3]),
+        clear_data(driver, groups),
+    ):
         await removal
         yield unordered(graph.query("MATCH (n) OPTIONAL MATCH (n)-[e]->() RETURN n.uuid, e.uuid").result_set)
     await driver.delete_all_indexes()
