@@ -97,7 +97,7 @@ def run(name: str, scenario: Callable[[], None]) -> None:
 
 def passes(name: str, scenario: Callable[[], None]) -> bool:
     """A check has a process of its own, because Django and Celery keep global state."""
-    process = multiprocessing.Process(target=run, args=[name, scenario])
+    process = multiprocessing.get_context("fork").Process(target=run, args=[name, scenario])
     process.start()
     process.join()
     return process.exitcode == 0

@@ -41,7 +41,7 @@ def watch(port, command, pipe):
 def others(server, command, results, quantile=0.999):
     """Appends for how long others wait for `command` meanwhile."""
     ours, theirs = multiprocessing.Pipe()
-    watcher = multiprocessing.Process(target=watch, args=(server.port, command, theirs), daemon=True)
+    watcher = multiprocessing.get_context("fork").Process(target=watch, args=(server.port, command, theirs), daemon=True)
     watcher.start()
     ours.recv()
     yield

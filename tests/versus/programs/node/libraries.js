@@ -35,7 +35,8 @@ async function limiter(url, clients, total) {
 
 // What express-session does for a request: it loads the session, and touches it. Every tenth unit saves it instead.
 async function sessions(url) {
-  const { RedisStore } = require("connect-redis");
+  // By its name it can only be imported, and `import` does not look in NODE_PATH.
+  const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis`);
   const store = new RedisStore({ client: await require("redis").createClient({ url }).connect() });
   const session = (user) => ({ cookie: { path: "/", httpOnly: true }, user, cart: range(50) });
   await Promise.all(range(USERS).map((user) => store.set(`id-${user}`, session(user))));

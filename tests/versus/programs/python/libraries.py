@@ -22,7 +22,8 @@ def jobs(url: str, clients: int, total: int) -> Work:
     queue = Queue(connection=Redis.from_url(url))
     workers = [Worker(["default"], connection=Redis.from_url(url)) for _ in range(clients)]
     for worker in workers:
-        multiprocessing.Process(target=worker.work, kwargs={"logging_level": "ERROR"}, daemon=True).start()
+        # A worker cannot be pickled, which Python's default way to start a process needs.
+        multiprocessing.get_context("fork").Process(target=worker.work, kwargs={"logging_level": "ERROR"}, daemon=True).start()
     added = []
 
     def unit(number: int) -> None:
