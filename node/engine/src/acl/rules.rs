@@ -148,11 +148,8 @@ pub fn has_spaces(text: &[u8]) -> bool {
 }
 
 pub fn hash_password(password: &[u8]) -> Hash {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut hash = [0; 64];
-    for (two, byte) in hash.as_chunks_mut::<2>().0.iter_mut().zip(Sha256::digest(password)) {
-        two.copy_from_slice(&[DIGITS[(byte >> 4) as usize], DIGITS[(byte & 15) as usize]]);
-    }
+    base16ct::lower::encode(&Sha256::digest(password), &mut hash).expect("it has two digits for each byte");
     hash
 }
 
