@@ -5,10 +5,11 @@
 
 use crate::address::{Address, OwnedAddress};
 use crate::evicted::removal_of;
-use crate::item::{Item, Version};
+use crate::item::{Context, Item, Version};
 use crate::receive::Merge;
+use crate::rewritten::Spared;
 use crate::timed::value_ms;
-use crate::{Kind, Stamp, Values, Write};
+use crate::{Kind, Stamp, Write};
 use proto::WallMs;
 
 /// Of a value that is kept beside a later one. A batch has no room for two of the longest strings.
@@ -25,14 +26,6 @@ pub(crate) struct Unsent {
     pub last: Stamp,
     /// It has its written value.
     pub item: Item,
-}
-
-/// What a merge of two kept states needs.
-#[derive(Clone, Copy)]
-struct Context<'a> {
-    kind: Kind,
-    values: &'a dyn Values,
-    cut: Stamp,
 }
 
 impl Unsent {
@@ -59,18 +52,11 @@ impl Unsent {
             || state.version.is_retimed() && value_ms(state.version) <= value_ms(self.item.version)
     }
 
-    fn merge_state(&mut self, state: &Item, Context { kind, values, cut }: Context<'_>) {
-        let revived = self.item.revival_above(state, cut).or_else(|| state.revival_above(&self.item, cut));
-        if let Some(revived) = revived {
-            self.item = revived;
-            return;
-        }
+    fn merge_state(&mut self, state: &Item, context: Context<'_>) {
         let both = self.item.value.as_ref().zip(state.value.as_ref());
-        let union = both.and_then(|(own, other)| values.union(kind, own, other));
-        if !self.item.join_sum(state, kind, values) {
-            let sum = self.item.sum_below_revival(state).or_else(|| state.sum_below_revival(&self.item));
+        let union = both.and_then(|(own, other)| context.values.union(context.kind, own, other));
+        if self.item.join_rewritten(state, Spared::All, context).is_none() {
             self.item.merge(state);
-            self.item.set_sum(sum);
         }
         if union.is_some() {
             self.item.value = union;
@@ -92,34 +78,6 @@ impl Unsent {
 }
 
 impl Item {
-    /// This revival with the increments that a lower expiry has taken, on top of its value. A plain merge would leave them taken.
-    fn revival_above(&self, expiry: &Item, cut: Stamp) -> Option<Item> {
-        let is_revival =
-            self.version.is_revived() && !self.version.is_removed() && !self.version.is_retimed();
-        let is_below = expiry.is_removed_by_expiry() && expiry.version < self.version;
-        if !is_revival || !is_below || !expiry.has_seen_more_than(self) {
-            return None;
-        }
-        let mut all = Item { unsent: None, ..self.clone() };
-        all.join_totals_behind(expiry, cut);
-        all.changes.join(&expiry.changes);
-        Some(all)
-    }
-
-    /// Its sum (R25), if a merge with this revival would drop that, and leave the increments in it taken.
-    fn sum_below_revival(&self, revival: &Item) -> Option<Vec<u8>> {
-        let wins =
-            revival.version > self.version && revival.version.is_revived() && !revival.version.is_removed();
-        let has_more = self.has_seen_more_than(revival) && !revival.has_seen_more_than(self);
-        let is_dropped = wins && (has_more && !revival.version.is_retimed() || !revival.is_written);
-        self.value.as_ref().filter(|_| is_dropped).cloned()
-    }
-    fn set_sum(&mut self, sum: Option<Vec<u8>>) {
-        if sum.is_some() && !self.version.is_removed() {
-            (self.is_written, self.value) = (true, sum);
-        }
-    }
-
     /// Drops the kept state if all regions have had it, if the item is back with all of it or is deleted, or if it is too large beside a later value.
     pub(crate) fn drop_needless_unsent(&mut self, cut: Stamp) {
         let Some(unsent) = &self.unsent else { return };
@@ -216,9 +174,7 @@ impl Merge<'_> {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
-        let sum = own.sum_below_revival(&unsent.item).filter(|_| own.has_seen_more_than(&unsent.item));
         *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
-        own.set_sum(sum.filter(|_| own.version == unsent.item.version));
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
             self.unite(kind, own, other, more.chain(&other.value));
@@ -240,7 +196,7 @@ impl Merge<'_> {
         (own, mut kept): (&Item, Option<Box<Unsent>>),
         (other, sent): (&Item, Option<&Unsent>),
     ) -> Option<Box<Unsent>> {
-        let context = Context { kind, values: &*self.write.values, cut: self.cut() };
+        let context = self.context(kind);
         if let Some(kept) = kept.as_mut().filter(|_| other.counter.is_none() && self.takes_unseen(own, other))
         {
             kept.add_write(other, context);

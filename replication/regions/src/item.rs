@@ -84,6 +84,14 @@ impl Counter {
     }
 }
 
+/// What a merge of two states needs.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'a> {
+    pub kind: Kind,
+    pub values: &'a dyn Values,
+    pub cut: Stamp,
+}
+
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Item {
     pub version: Version,
@@ -180,6 +188,10 @@ impl Item {
     pub fn has_taken(&self, stamp: Stamp) -> bool {
         let mut seen = self.counter.iter().flat_map(|counter| counter.seen.iter());
         seen.any(|(region, total)| region == stamp.region() && (total.first..=total.last).contains(&stamp))
+    }
+    /// Whether `other` has a change that this state has not seen.
+    pub fn has_missed(&self, other: &Item, cut: Stamp) -> bool {
+        other.changes.iter().any(|(region, change)| change > self.changes.of(region).max(cut))
     }
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
@@ -320,14 +332,6 @@ impl Item {
             self.value.clone_from(&other.value);
             self.born = other.born;
         } else if other.version == self.version {
-            // A restored region may repeat its revival, and an expired one may have got a sum. The value with more increments stays.
-            if self.version.is_revived()
-                && !self.version.is_removed()
-                && other.is_written
-                && (!self.is_written || other.has_seen_more_than(self) && !self.has_seen_more_than(other))
-            {
-                (self.value, self.is_written) = (other.value.clone(), true);
-            }
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
         }
@@ -358,6 +362,10 @@ impl Item {
         self.merge_version(other);
         self.edited = self.edited.or(other.edited).map(|_| self.edited_at().max(other.edited_at()));
         self.changes.join(&other.changes);
+        self.join_counter(other);
+    }
+
+    pub fn join_counter(&mut self, other: &Item) {
         if let Some(other) = &other.counter {
             let own = self.counter.get_or_insert_default();
             own.totals.join(&other.totals);

@@ -5,7 +5,7 @@
 //! The keyspace stays as it is. Each slot has a [`RegionLedger`] beside it, with a record for each item that some region may still
 //! lack. Regions exchange these records, not commands, so a key that was written a million times is sent once.
 //!
-//! Comments cite the rules R1 to R37, which are in docs/protocol.md.
+//! Comments cite the rules R1 to R40, which are in docs/protocol.md.
 //!
 //! Invariant: nothing here does I/O, reads a clock or draws a random number.
 
@@ -41,6 +41,7 @@ mod remade;
 mod restamp;
 mod resync;
 mod revival;
+mod rewritten;
 mod send;
 mod shape;
 mod slot;

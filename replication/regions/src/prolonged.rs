@@ -61,6 +61,11 @@ impl Merge<'_> {
         }
         item.join_totals_behind(ended, self.cut());
         item.changes.join(&ended.changes);
+        if item.as_seen_by(ended).added().is_some() {
+            item.value = item.value_with_seen_by(ended, self.context(kind));
+            item.changes.set(self.write.me, self.write.stamp());
+        }
+        item.join_counter(ended);
         if ended.version > item.version {
             // The item that was made anew has the later time. Any value is later than the one that it lacks.
             let (value, timed) = (item.value.as_deref(), ended.value.as_deref().unwrap_or_default());

@@ -118,6 +118,11 @@ pub(crate) fn top_of(range: &Item) -> Stamp {
 }
 
 impl Item {
+    /// Whether another region has forgotten the record of this value, and has added to it.
+    pub(crate) fn is_settled_in(&self, other: &Item) -> bool {
+        other.version == Version::default() && other.counter.is_some() && other.value == self.value
+    }
+
     /// Turns the removal of a string that ranges have made anew into a write right above it, which hides no later range. A region that
     /// has forgotten the removal would take its repetition for another one.
     pub(crate) fn write_if_made_of_ranges(&mut self, me: Region) {
@@ -267,7 +272,8 @@ impl Merge<'_> {
                 });
                 // A write that comes again leaves the value here, with the ranges that it has.
                 let is_replaced = sent.is_some_and(|sent| {
-                    own.version.is_removed() || sent.version != own.version || sent.counter.is_some()
+                    let is_sum = sent.added().or(own.added()).is_some();
+                    own.version.is_removed() || sent.version != own.version || is_sum
                 });
                 strings.push(Patched { kind, taken, is_replaced, is_added_to });
             }

@@ -499,7 +499,10 @@ impl Sieve<'_> {
                 Part::Item(kind @ Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
                     let lives =
                         |value: &Vec<u8>| values.time_of(kind, value).is_none_or(|at_ms| at_ms > now.0);
+                    let is_made_anew =
+                        |sent: &&Item| sent.version.is_removed() || sent.born > item.version.stamp;
                     theirs.items.get(name).is_some_and(lives)
+                        && !theirs.records.get(&(part, name)).is_some_and(is_made_anew)
                         && self.of(item.version.stamp) != Presence::Missing
                 }
                 _ if item.expired == Some(RECALL) => false,
@@ -541,6 +544,8 @@ impl Sieve<'_> {
         let record = theirs.records.get(&(part, name)).copied();
         let is_new = !is_void
             && match self.of_version(item) {
+                // It may stand for increments alone, and would replace those of the sender (R30).
+                Presence::Missing if item.is_sum_without_writers() && !self.yields => return None,
                 Presence::Missing => true,
                 Presence::Present => is_raised || self.is_revival_on_its_way(item, theirs),
                 Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,

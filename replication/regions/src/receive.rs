@@ -2,7 +2,7 @@
 
 use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::{RECALL, is_recall};
-use crate::item::{Item, Version};
+use crate::item::{Context, Item, Version};
 use crate::ledger::replacement;
 use crate::ranges::time_of;
 use crate::shape::State;
@@ -149,6 +149,10 @@ impl Merge<'_> {
         self.senders_cut.max(self.write.ledger.cut())
     }
 
+    pub(crate) fn context(&self, kind: Kind) -> Context<'_> {
+        Context { kind, values: &*self.write.values, cut: self.cut() }
+    }
+
     fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
         if self.stays_evicted(key, records) {
             return;
@@ -250,13 +254,15 @@ impl Merge<'_> {
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
         self.write.ledger.note_former_totals(other);
         let mut own = self.write.ledger.state(address, self.write.values);
+        if own.is_settled_in(other) {
+            own.write_if_made_of_ranges(self.write.me);
+        }
         if let Some(merged) = self.merge_prolonged(address, kind, &own, other) {
             return merged;
         }
         if own.unsent.is_some() || other.unsent.is_some() {
             own.unsent = self.take_unsent(address, kind, &mut own, other);
         }
-        self.complete_revival(address.key, kind, &mut own, other);
         let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
         let mut merged = self.merge_states(address, kind, own, other);
         merged.drop_needless_unsent(self.write.ledger.cut());
@@ -287,13 +293,11 @@ impl Merge<'_> {
         if self.undo_lift(&mut own, other) {
             return own;
         }
-        self.keep_sum_if_retimed(kind, &mut own, other);
-        self.keep_settled_increments(address.key, kind, &mut own, other);
-        if self.write.ledger.has_writers() && own.join_sum(other, kind, self.write.values) {
-            return own;
-        }
-        if self.join_in_time(kind, &mut own, other) {
-            own.merge(other);
+        let is_joined = match self.write.ledger.has_writers() {
+            true => self.join_rewritten(address.key, kind, &mut own, other),
+            false => self.join_without_writers(kind, &mut own, other),
+        };
+        if is_joined {
             return own;
         }
         let additions = self.unseen_additions(address.key, kind, &own, other);

@@ -6,6 +6,7 @@
 use crate::evicted::RECALL;
 use crate::item::{Item, Version};
 use crate::receive::Merge;
+use crate::rewritten::{Joined, Spared};
 use crate::{Kind, Stamp};
 
 impl Version {
@@ -49,71 +50,20 @@ impl Merge<'_> {
         }
     }
 
-    /// The sum of a counter that all regions have (R25), or its expiry, may arrive below a revival of this region. It would only take
-    /// the increments.
-    pub(crate) fn keep_settled_increments(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
-        let cut = self.cut();
-        if other.version > own.version
-            && other.version.reviver == Some(self.write.me)
-            && own.version.is_revived()
-            && own.has_seen_more_than(other)
-        {
-            // A restored region gets its former revival back.
-            let lower = std::mem::replace(own, Item { unsent: own.unsent.clone(), ..other.clone() });
-            own.join_totals(&lower);
-            self.keep_settled_increments(key, kind, own, &lower);
-            return own.merge(&lower);
-        }
-        // The revival of a clear has the stamp of a cut.
-        let is_settled = other.version.stamp <= cut || own.version.stamp == own.version.stamp.closed();
-        // A full resync may bring the same revival twice, once without the increments that are in it.
-        let is_repeated =
-            other.version == own.version && other.value != own.value && self.write.ledger.is_pending();
-        let is_below =
-            other.version <= own.version && (is_settled || other.version.is_revived()) && !is_repeated;
-        let is_revived_here = own.version.is_revived() && own.version.reviver == Some(self.write.me);
-        if !is_revived_here || own.version.is_removed() || other.is_removed_by_command() {
-            return;
-        }
-        // A region that only stands in for this one may have missed some increments.
-        let is_rival = other.version > own.version
-            && other.version == Version { reviver: other.version.reviver, ..own.version }
-            && own.counter.is_some()
-            && (own.has_seen_more_than(other) || !other.has_seen_more_than(own))
-            && own.value != other.value
-            && self.has_set_time(key);
-        if is_rival || is_below && other.version.is_revived() && !other.version.is_removed() {
-            // Its value may have increments that this region has not had.
-            own.join_totals_behind(other, cut);
-        }
-        if is_rival || is_below && own.as_seen_by(other).added().is_some() {
-            self.write_what_is_taken(kind, own, other, own.version.removed(cut).revived(self.write.me));
-        }
-    }
-
-    /// An expiry would take increments from a revival. Any region that notices writes them into the value.
+    /// Merges two states of which the greater is a new time or a revival (R40). False: a plain merge does, and nothing has changed.
     #[inline]
-    pub(crate) fn complete_revival(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
-        let (revival, removal) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
-        let is_refused = removal.is_removed_by_expiry()
-            && revival.version.is_revived()
-            && !revival.version.is_removed()
-            && !revival.version.is_retimed();
-        if !is_refused || !removal.has_seen_more_than(revival) || !self.write.ledger.has_writers() {
-            return;
+    pub(crate) fn join_rewritten(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) -> bool {
+        if own.version.max(other.version).turns == 0 {
+            return false;
         }
-        let mut all = revival.clone();
         // A key that this region has made after its own expiry says nothing of the key that another region revives.
-        let is_own_expiry = other.version > own.version;
-        if own.unsent.is_some() && (is_own_expiry || !self.is_of_former_key(key, removal)) {
-            all.join_totals_behind(removal, self.cut());
+        let is_same_key = || other.version > own.version || !self.is_of_former_key(key, other);
+        let spared = if own.unsent.is_some() && is_same_key() { Spared::All } else { Spared::Shown };
+        let joined = own.join_rewritten(other, spared, self.context(kind));
+        if joined == Some(Joined::New) {
+            own.changes.set(self.write.me, self.write.stamp());
         }
-        if all.as_seen_by(removal).added().is_some() {
-            let (version, removal) =
-                (all.version.removed(self.cut()).revived(self.write.me), removal.clone());
-            self.write_what_is_taken(kind, &mut all, &removal, version);
-            own.merge(&all);
-        }
+        joined.is_some()
     }
 
     /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.

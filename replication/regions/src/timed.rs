@@ -6,9 +6,7 @@
 use crate::address::Address;
 use crate::item::{Item, Version};
 use crate::receive::{EARLY_MS, Merge};
-use crate::{Kind, Stamp, Values, Write};
-use proto::WallMs;
-use std::cmp::Ordering;
+use crate::{Kind, Stamp, Write};
 
 /// The turns of a new time for a value that all regions have. Removals and revivals never come near it.
 const SETTLED: u32 = 1 << 30;
@@ -42,29 +40,6 @@ impl Item {
     pub(crate) fn retimed_write(&self) -> Option<Stamp> {
         let write = if value_ms(self.version).is_none() { Some(Stamp::default()) } else { self.edited };
         write.filter(|_| self.version.is_retimed())
-    }
-
-    /// Merges two times for one value, of which one state has a sum (R25). The sum stays. False: that is not the case, and nothing has changed.
-    pub(crate) fn join_sum(&mut self, other: &Item, kind: Kind, values: &dyn Values) -> bool {
-        let age =
-            |version: Version| value_ms(version).filter(|at_ms| version.stamp.time().0 - at_ms < AGE_MAX_MS);
-        let is_same_value = self.version.is_retimed()
-            && other.version.is_retimed()
-            && age(self.version) == age(other.version);
-        if !is_same_value {
-            return false;
-        }
-        // Each may have forgotten totals that are in both values.
-        let takes_from = |one: &Item, other: &Item| other.as_seen_by(one).added().is_some();
-        let has_more = |one: &Item, other: &Item| (takes_from(one, other), one.has_seen_more_than(other));
-        let sum = match has_more(self, other).cmp(&has_more(other, self)) {
-            Ordering::Greater => self.value.clone(),
-            Ordering::Less => other.value.clone(),
-            Ordering::Equal => return false,
-        };
-        self.merge(other);
-        self.value = self.value.as_ref().map(|timed| values.with_time_of(kind, sum.as_deref(), timed));
-        true
     }
 
     /// Whether its last change is its removal by its own time. That has its own stamp for [`Item::expired`].
@@ -113,82 +88,6 @@ impl Write<'_> {
 }
 
 impl Merge<'_> {
-    /// Before two states are merged: gives `own` the later time with the later value, if no state has both. True: it has done so.
-    pub(crate) fn join_in_time(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
-        let (winner, loser) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
-        if !winner.version.is_retimed() || !self.has_missed(winner, loser) {
-            return false;
-        }
-        // A sum is no later value than one that has more increments in it.
-        let settled = loser.last_seen().max(self.cut());
-        let has_more = winner.has_seen_more_than(loser) && !loser.has_seen_more_than(winner);
-        if has_more && value_ms(loser.version) <= Some(settled.time().0) {
-            return false;
-        }
-        let version = retimed(winner.version.stamp, value_ms(loser.version));
-        // The loser's value may be a sum of the same millisecond (R25).
-        let is_sum = version <= winner.version
-            && loser.has_seen_more_than(winner)
-            && loser.unsent.is_none()
-            && !winner.has_seen_more_than(loser);
-        let version =
-            if is_sum { Version { reviver: Some(self.write.me), ..winner.version } } else { version };
-        let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);
-        let Some((value, timed)) = values else { return false };
-        let value = self.write.values.with_time_of(kind, Some(value), timed);
-        // An expiry has taken the increments, and no sum.
-        if is_sum && value == timed {
-            return false;
-        }
-        let (stamp, born) = (self.write.stamp(), winner.born);
-        (own.version, own.value, own.is_written, own.expired) = (version, Some(value), true, None);
-        own.born = born;
-        own.changes.set(stamp.region(), stamp);
-        true
-    }
-
-    /// An expiry takes the increments that it has seen, also once its region has merged it with a later time or a sum. Where this region
-    /// has prolonged the item, it writes these increments into the value, above all that `other` has.
-    pub(crate) fn keep_sum_if_retimed(&mut self, kind: Kind, own: &mut Item, other: &Item) {
-        let is_mine = own.version.is_retimed() && own.version.stamp.region() == self.write.me;
-        // With writers an item's own expiry is undone instead, and what it has taken of a counter that was made anew stays taken.
-        let has_run_out = other.is_removed_by_expiry()
-            || own.born != Stamp::default() && own.last_seen() != Stamp::default();
-        if !is_mine
-            || other.counter.is_none()
-            || !self.has_missed(own, other)
-            || has_run_out && self.write.ledger.has_writers()
-        {
-            return;
-        }
-        let (own_ms, other_ms) =
-            (value_ms(own.version), value_ms(other.version).filter(|_| other.is_written));
-        let cut = self.cut();
-        let is_refused = match other.version.is_removed() {
-            true => other.version <= own.version,
-            // A write that a cut has passed is here already, or is a sum.
-            false => {
-                other.version.stamp <= own.version.stamp
-                    && other_ms <= own_ms.max(Some(cut.time().0))
-                    && other.version.is_retimed()
-            }
-        };
-        let would_win = other.is_written && (other.version > own.version || other_ms > own_ms);
-        let taken = own.as_seen_by(other);
-        let is_sum = other.is_written && self.write.shown(kind, &taken) == other.value;
-        if is_refused && !is_sum && (would_win || taken.added().is_some()) {
-            let version = retimed(self.stamp_above(own, other), own_ms.max(other_ms));
-            self.write_what_is_taken(kind, own, other, version);
-        }
-    }
-
-    /// For a time that is written again. It must not win against one that a command has set since.
-    fn stamp_above(&mut self, own: &Item, other: &Item) -> Stamp {
-        let stamp = own.version.stamp.max(other.version.stamp).next(self.write.me, WallMs(0));
-        self.write.ledger.progress.note_made(stamp);
-        stamp
-    }
-
     /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).
     pub(crate) fn is_early(&self, kind: Kind, own: &Item, removal: &Item) -> bool {
         let removed = removal.version.stamp;
@@ -199,7 +98,6 @@ impl Merge<'_> {
 
     /// Whether `other` has a change that `one` has not seen.
     pub(crate) fn has_missed(&self, one: &Item, other: &Item) -> bool {
-        let cut = self.cut();
-        other.changes.iter().any(|(region, change)| change > one.changes.of(region).max(cut))
+        one.has_missed(other, self.cut())
     }
 }

@@ -329,7 +329,7 @@ fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
     expect_none_wrong(
         seeds(3000).chain([
             702_874, 706_028, 708_449, 711_207, 715_189, 723_045, 726_189, 730_521, 736_476, 751_924,
-            753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790,
+            753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790, 1_513_931,
         ]),
         |seed| add_around_expiry(seed, 2),
     );
@@ -433,7 +433,7 @@ fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, 
 fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
     for seed in seeds(2000).chain([
         2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 700_167, 803_395,
-        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571,
+        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571, 1_524_937,
     ]) {
         let command = ["SADD a U", "INCRBY a U", "RPUSH a U", "HINCRBY a f U"][seed as usize % 4];
         expect_all_while_kept_alive(seed, command, "EXPIREAT a", &[20, 60, 150]);
@@ -456,7 +456,7 @@ fn nothing_is_lost_of_a_sketch_that_one_region_prolongs() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_field_that_one_region_prolongs() {
-    for seed in seeds(1000).chain([1075, 2074, 3049, 602_333, 705_087, 806_806]) {
+    for seed in seeds(1000).chain([1075, 1315, 2074, 3049, 3412, 11_442, 602_333, 705_087, 806_806]) {
         expect_all_while_kept_alive(seed, "HINCRBY a f U", "HEXPIREAT a f", &[20, 60, 150]);
     }
 }

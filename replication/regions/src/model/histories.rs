@@ -45,6 +45,20 @@ const LISTS: &[&str] = &[
 ];
 const REMOVALS: &[&str] = &["DEL K", "DEL K", "FLUSHALL", "RENAME a b", "RENAME b a"];
 const EXPIRIES: &[&str] = &["EXPIREAT K T", "EXPIREAT K T", "PERSIST K"];
+pub const WHILE_EXPIRING: [&[&str]; 4] = [
+    &[
+        "HSET K M U",
+        "HINCRBY K M N",
+        "HINCRBY K M N",
+        "HEXPIREAT K M T",
+        "HEXPIREAT K M T",
+        "HPERSIST K M",
+        "HDEL K M",
+    ],
+    &["PFADD K M", "PFADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
+    &["BF.ADD K M", "BF.ADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
+    &["SETRANGE K I U", "SETBIT K 14 1", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "SET K U"],
+];
 
 pub struct History {
     pub world: World,
@@ -737,7 +751,7 @@ impl History {
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_some_have_lapsed() {
     let (mut refills, seeds) = (0, seeds(4000));
-    for seed in seeds.clone().chain([16_100, 3_046_860, 457_431_655, 625_267_124]) {
+    for seed in seeds.clone().chain([16_100, 1_404_064, 3_046_860, 457_431_655, 625_267_124]) {
         let mut history = History::new(seed, None);
         history.lapse(seed % 2 == 0);
         history.run();

@@ -4,6 +4,7 @@ mod commands;
 mod expiries;
 mod histories;
 mod maps;
+mod relays;
 mod restores;
 mod resyncs;
 mod table;

@@ -5,7 +5,7 @@
 //! removal: that is counted, and must be rare.
 
 use super::commands::run_plain;
-use super::histories::{History, RANGES, seeds};
+use super::histories::{History, RANGES, WHILE_EXPIRING, seeds};
 use super::maps::Maps;
 use super::resyncs::{Commands, Resyncs};
 use super::table::run_lines;
@@ -384,7 +384,8 @@ fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_strings_with_ranges() {
-    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955]) {
+    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781])
+    {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
@@ -397,24 +398,10 @@ fn writers_agree_on_strings_with_ranges() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_what_is_changed_while_it_expires() {
-    let rows: [&[&str]; 4] = [
-        &[
-            "HSET K M U",
-            "HINCRBY K M N",
-            "HINCRBY K M N",
-            "HEXPIREAT K M T",
-            "HEXPIREAT K M T",
-            "HPERSIST K M",
-            "HDEL K M",
-        ],
-        &["PFADD K M", "PFADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
-        &["BF.ADD K M", "BF.ADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
-        &["SETRANGE K I U", "SETBIT K 14 1", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "SET K U"],
-    ];
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([1_506_800]) {
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         let mut story = Story::new(seed, faults, None);
-        story.history.commands = rows[seed as usize % rows.len()].to_vec();
+        story.history.commands = WHILE_EXPIRING[seed as usize % WHILE_EXPIRING.len()].to_vec();
         story.run();
     }
 }
@@ -422,7 +409,7 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn slots_of_an_older_release_get_writers_at_any_moment() {
-    for seed in seeds(4000).chain([400_198, 409_959]) {
+    for seed in seeds(4000).chain([400_198, 409_959, 902_575]) {
         let commands = [None, Some(&["INCRBY a U"][..]), Some(&["SADD a U"][..])][seed as usize % 3];
         let (mut history, has_lapsed, is_mutual) =
             (History::new(seed, commands), seed % 4 >= 2, seed % 4 == 3);

@@ -71,6 +71,11 @@ impl RegionLedger {
 }
 
 impl Item {
+    /// Whether its version is that of a sum (R25) of release 0.3.0, which writes sums that a lapsed region has not had.
+    pub(crate) fn is_sum_without_writers(&self) -> bool {
+        self.is_written && self.has_taken(self.version.stamp) && !self.has_writers()
+    }
+
     /// Whether one of these regions has added to it. It will hand in its total, of which only the rest is new.
     pub(crate) fn has_total_of(&self, regions: RegionSet) -> bool {
         let mut totals = self.counter.iter().flat_map(|counter| counter.totals.iter());

@@ -4,3 +4,4 @@
 
 pub(crate) mod hand_in;
 mod lapse;
+mod rewritten;

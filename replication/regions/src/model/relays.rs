@@ -1,0 +1,119 @@
+//! A region whose cut lags passes on the changes of others, merged with records that they have forgotten.
+
+use super::histories::{History, RANGES, WHILE_EXPIRING, seeds};
+use super::table::run_lines;
+use super::world::{World, region};
+use crate::RegionSet;
+
+const RELAY: u8 = 0;
+
+/// The detour over the relay is faster than the direct links.
+fn exchange(world: &mut World) {
+    let mut pairs = world.pairs();
+    pairs.sort_by_key(|(from, to)| (*to != RELAY, *from != RELAY));
+    let mut is_busy = true;
+    while std::mem::take(&mut is_busy) {
+        for (from, to) in pairs.iter().copied() {
+            let detours = if from == RELAY { (0..5).map(region).collect() } else { RegionSet::default() };
+            is_busy |= world.flow(from, to, detours);
+        }
+    }
+}
+
+/// Regions are compared after each round, since later writes would hide a difference.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn regions_agree_while_one_with_old_records_passes_changes_on() {
+    let strings = [RANGES, &["DEL K", "DEL K", "INCRBY K N", "INCRBY K N"]].concat();
+    for seed in seeds(3000) {
+        let mut history = History::new(seed, (seed % 2 == 0).then_some(&strings[..]));
+        if seed % 4 == 0 {
+            history.commands.extend(["EXPIREAT K T", "PERSIST K"]);
+        }
+        history.world.use_writers(seed);
+        history.world.settle(true);
+        for _ in 0..20 {
+            for _ in 0..=history.rng.below(3) {
+                history.world.now_ms += history.rng.pick(&[1, 5, 20]);
+                let at = history.rng.pick(&history.world.numbers());
+                let step = history.command(at);
+                history.note(step);
+            }
+            exchange(&mut history.world);
+            let mut forgetting = history.world.numbers();
+            forgetting.retain(|at| history.rng.percent(if *at == RELAY { 15 } else { 85 }));
+            for at in &forgetting {
+                history.world.forget(*at, usize::MAX);
+            }
+            history.note(format!("all links work, and {forgetting:?} forget"));
+            history.world.agreed();
+            if history.rng.percent(20) {
+                let at = history.rng.pick(&history.world.numbers());
+                history.world.write_sums(at, usize::MAX);
+                history.note(format!("{at} writes sums"));
+            }
+        }
+        history.run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn regions_agree_after_each_round_of_commands_and_single_batches() {
+    let strings = [RANGES, &["DEL K", "INCRBY K N", "INCRBY K N", "EXPIREAT K T", "PERSIST K"]].concat();
+    let rows = [&WHILE_EXPIRING[..], &[WHILE_EXPIRING[0], &strings]].concat();
+    for seed in seeds(2000).chain([6850, 14_224, 15_670]) {
+        let mut history = History::new(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
+        history.keys = &["a"];
+        history.world.use_writers(seed);
+        for _ in 0..10 {
+            (0..history.rng.below(20)).for_each(|_| history.step(40, 10));
+            exchange(&mut history.world);
+            history.world.settle(history.rng.percent(50));
+            history.note("all links work".into());
+            history.world.agreed();
+        }
+    }
+}
+
+#[test]
+fn a_field_that_outlasts_its_removal_by_a_later_time_keeps_its_increments() {
+    for first in [1, 2] {
+        let mut world = World::new(3);
+        world.use_writers(1);
+        world.run(1, "HINCRBY k f 3");
+        exchange(&mut world);
+        world.run(RELAY, "HDEL k f");
+        for at in [first, 3 - first] {
+            world.now_ms += 10;
+            run_lines(&mut world, at, "HEXPIREAT k f 900");
+        }
+        for from in [first, 3 - first] {
+            world.flow(from, RELAY, RegionSet::default());
+        }
+        world.flow(RELAY, first, RegionSet::default());
+        exchange(&mut world);
+        assert_eq!(world.agreed().text("k"), "f=3@900");
+    }
+}
+
+#[test]
+fn an_increment_of_a_string_that_ranges_have_made_keeps_its_value_on_a_detour() {
+    for has_writers in [true, false] {
+        let mut world = World::new(3);
+        if has_writers {
+            world.use_writers(1);
+        }
+        world.run(1, "SET k 6");
+        world.settle(true);
+        world.run(1, "DEL k");
+        world.now_ms += 10;
+        world.run(RELAY, "SETRANGE k 0 28");
+        exchange(&mut world);
+        world.forget(1, usize::MAX);
+        world.forget(2, usize::MAX);
+        world.run(1, "INCRBY k 1");
+        exchange(&mut world);
+        assert_eq!(world.agreed().text("k"), "29");
+    }
+}

@@ -1,0 +1,146 @@
+//! A new time (R21) or a revival (R14) writes a value again, and replaces no increments (R40).
+//!
+//! A merge joins the increments that both states have seen. So the value of such a write takes in those that only the other state has seen.
+//! Its version stays, and the region that has done so sends it again. Of two states with one version, that which has seen more counts.
+
+use crate::Stamp;
+use crate::item::{Context, Item};
+use crate::timed::{retimed, value_ms};
+use crate::totals::Totals;
+use std::cmp::Ordering;
+
+/// What a merge has made of two states.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Joined {
+    /// One of the two.
+    Known,
+    /// A state that other regions may not come to by themselves.
+    New,
+}
+
+/// The increments of a lower removal that come back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Spared {
+    All,
+    /// Those that the greater state has on top.
+    Shown,
+}
+
+impl Item {
+    /// Merges two states of which the greater is a new time or a revival. `None`: a plain merge does, and nothing has changed.
+    pub(crate) fn join_rewritten(
+        &mut self,
+        other: &Item,
+        spared: Spared,
+        context: Context<'_>,
+    ) -> Option<Joined> {
+        let (winner, loser) = if self.version >= other.version { (&*self, other) } else { (other, &*self) };
+        let joined = if winner.version.is_retimed() {
+            winner.with_later_value(loser, context)?
+        } else if winner.version.is_revived() && !winner.version.is_removed() {
+            winner.with_spared_increments(loser, spared, context)?
+        } else {
+            return None;
+        };
+        let is_like = |one: &Item, other: &Item| {
+            (one.version, &one.value) == (joined.version, &joined.value)
+                && !one.would_lose_to(other, context.cut)
+        };
+        if is_like(winner, loser) {
+            return None;
+        }
+        let is_known = is_like(loser, winner);
+        self.merge(other);
+        (self.version, self.born, self.is_written) = (joined.version, joined.born, joined.value.is_some());
+        self.value = joined.value;
+        Some(if is_known { Joined::Known } else { Joined::New })
+    }
+
+    /// The version and value that a new time has beside a lower state. The later value stays.
+    fn with_later_value(&self, lower: &Item, context: Context<'_>) -> Option<Item> {
+        let (timed, later) = (self.value.as_deref()?, retimed(self.version.stamp, value_ms(lower.version)));
+        let (mut version, mut born) = (self.version, self.born);
+        let value = match later.turns.cmp(&version.turns) {
+            _ if lower.is_removed_by_command() => self.value_with_seen_by(lower, context),
+            // `prolonged.rs` has undone an expiry of this very item.
+            _ if lower.version.is_removed() || !lower.is_written => self.value.clone(),
+            Ordering::Greater if self.has_missed(lower, context.cut) => {
+                (version, born) = (later, lower.born);
+                lower.value_beside(self, value_ms(lower.version), context)
+            }
+            Ordering::Less => self.value_beside(lower, value_ms(version), context),
+            _ => self.same_value(lower, context),
+        };
+        let value = Some(context.values.with_time_of(context.kind, value.as_deref(), timed));
+        Some(Item { version, value, born, ..Item::default() })
+    }
+
+    /// The same for a revival.
+    fn with_spared_increments(&self, lower: &Item, spared: Spared, context: Context<'_>) -> Option<Item> {
+        if lower.counter.is_none() || lower.is_removed_by_command() {
+            return None;
+        }
+        let value = match lower.version.is_removed() {
+            true if spared == Spared::Shown => self.value_with_seen_by(lower, context),
+            false if lower.version == self.version || self.is_unsure_of(lower, context.cut) => {
+                self.same_value(lower, context)
+            }
+            _ => self.value_beside(lower, None, context),
+        };
+        Some(Item { version: self.version, value, born: self.born, ..Item::default() })
+    }
+
+    /// Of two states of one written value. All regions choose alike.
+    fn same_value(&self, lower: &Item, context: Context<'_>) -> Option<Vec<u8>> {
+        let expiries = [self, lower].into_iter().filter_map(|item| Some(item.unsent.as_ref()?.at.time()));
+        let made_anew_ms = expiries.filter(|at| *at <= self.born.time()).max().map(|at| at.0);
+        let own = self.value_beside(lower, made_anew_ms, context);
+        let other = lower.value_beside(self, made_anew_ms, context);
+        let cut = context.cut;
+        match (self.would_lose_to(lower, cut), lower.would_lose_to(self, cut)) {
+            (true, false) => other,
+            (false, true) => own,
+            _ if self.is_unsure_of(lower, cut) => other,
+            _ if lower.is_unsure_of(self, cut) || lower.version != self.version => own,
+            _ => own.max(other),
+        }
+    }
+
+    /// Its written value with the increments that it has on top, and that `other` has seen.
+    pub(crate) fn value_with_seen_by(&self, other: &Item, context: Context<'_>) -> Option<Vec<u8>> {
+        self.as_seen_by(other).shown(context.kind, context.values)
+    }
+
+    /// The same with those that it lacks. Increments from before `since_ms` belong to a value that is replaced.
+    fn value_beside(&self, other: &Item, since_ms: Option<i64>, context: Context<'_>) -> Option<Vec<u8>> {
+        let mut all = self.clone();
+        all.join_totals_behind(other, context.cut);
+        if let Some((own, theirs)) = all.counter.as_mut().zip(other.counter.as_ref()) {
+            own.seen.join(&theirs.seen.before(since_ms));
+            own.seen.join(&self.forgotten_in_part(other, context.cut));
+        }
+        all.value_with_seen_by(other, context)
+    }
+
+    /// Whether `other` has seen increments that this state has on top, or lacks.
+    fn would_lose_to(&self, other: &Item, cut: Stamp) -> bool {
+        let mut all = Item { counter: self.counter.clone(), ..Item::default() };
+        all.join_totals_behind(other, cut);
+        all.as_seen_by(other).added().is_some()
+    }
+
+    /// The totals that `other` has seen beyond the cut, and of which this state may have forgotten a part. That part is not known.
+    fn forgotten_in_part(&self, other: &Item, cut: Stamp) -> Totals {
+        let mut all = Totals::default();
+        for (region, total) in other.counter.iter().flat_map(|counter| counter.seen.iter()) {
+            let own = self.counter.as_ref().and_then(|own| own.totals.like(region, total));
+            if own.is_none_or(|own| own.first < total.first) && (total.first..total.last).contains(&cut) {
+                all.set(region, total);
+            }
+        }
+        all
+    }
+    fn is_unsure_of(&self, other: &Item, cut: Stamp) -> bool {
+        self.forgotten_in_part(other, cut) != Totals::default()
+    }
+}
