@@ -62,7 +62,7 @@ def has_log(line: Line) -> bool:
 
 def measure() -> dict[str, dict[str, float]]:
     server = Server(SERVER, "--workers", 1, "--enable-debug-command", "yes", "--loglevel", "warning")
-    options = "--tool=callgrind --separate-threads=yes --collect-systime=yes --dump-before=node::commands::lolwut::lolwut"
+    options = "--tool=callgrind --separate-threads=yes --collect-systime=yes --dump-before=node::commands::lolwut::lolwut*"
     server.command[:0] = ["valgrind", *options.split(), f"--callgrind-out-file={server.dir}/out"]
     server.start()
     try:
