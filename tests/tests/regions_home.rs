@@ -333,6 +333,24 @@ fn a_counter_stays_exact_while_its_home_moves_between_clusters() {
 }
 
 #[test]
+fn a_transaction_is_aborted_if_the_home_of_a_watched_key_has_moved() {
+    let [eu, us] = pair();
+    let mut clients = [eu.client(), us.client()];
+    for client in &mut clients {
+        client.ok("WATCH eu:n");
+    }
+    [&us, &eu].iter().for_each(|server| set_homes(server, "eu:* us us:* us"));
+    for client in &mut clients {
+        let replies = ["MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
+        assert_eq!(replies[2], "(nil)");
+    }
+    for (client, count) in clients.iter_mut().zip(["1", "2"]) {
+        let replies = ["WATCH eu:n", "MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
+        assert_eq!(replies[3], count);
+    }
+}
+
+#[test]
 fn a_client_that_is_blocked_in_the_former_home_follows_it() {
     let [eu, us] = pair();
     let (mut client, mut forwarded) = (eu.client(), us.client());

@@ -8,7 +8,7 @@ use crate::{Args, Spec};
 use proto::resp::Limits;
 use proto::{Mono, Slot};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::lock_queue::Ticket;
@@ -620,6 +620,7 @@ const REGION_BYTES_MIN: usize = 640 << 20;
 pub struct Watches {
     /// The region in which further keys are watched for it.
     pub(crate) home: Option<String>,
+    pub(crate) keys_in_home: BTreeSet<Vec<u8>>,
     /// Bytes that the keys take, about.
     pub bytes: usize,
     pub keys: BTreeMap<(u16, Vec<u8>), Arc<Watched>>,
@@ -629,5 +630,8 @@ pub struct Watches {
 impl Watches {
     pub fn is_dirty(&self) -> bool {
         self.flag.load(Ordering::Acquire)
+    }
+    pub(crate) fn make_dirty(&self) {
+        self.flag.store(true, Ordering::Release);
     }
 }

@@ -15,13 +15,14 @@ use crate::{Args, Engine, Error, ExecContext};
 use proto::resp::Reply;
 use proto::{ClusterView, Slot};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
 pub(crate) fn no_watches() -> Box<Watches> {
-    Box::new(Watches { home: None, bytes: 0, keys: BTreeMap::new(), flag: Arc::new(AtomicBool::new(false)) })
+    let flag = Arc::new(AtomicBool::new(false));
+    Box::new(Watches { home: None, keys_in_home: BTreeSet::new(), bytes: 0, keys: BTreeMap::new(), flag })
 }
 
 /// Watches the keys, whose slots are locked.

@@ -132,6 +132,9 @@ pub(crate) fn send_home(
     spec: &'static Spec,
     args: Args,
 ) -> Result<Option<Outcome>, Error> {
+    if is_flow(spec, FlowCommand::Exec) && !session.is_from_region {
+        break_moved_watch(context.engine, context.settings, session);
+    }
     let commands = commands_of(session, spec, args);
     let found = match session.is_from_region && writes_stopped_slot(context.engine, session, spec, &commands)
     {
@@ -165,11 +168,28 @@ pub(crate) fn send_home(
     };
     let Some(((errand, terms), regions)) = errand.zip(context.engine.feed.regions()) else { return Ok(None) };
     if matches!(terms.purpose, Purpose::Watch { .. }) {
-        session.watches.get_or_insert_with(transaction::no_watches).home = Some(errand.home.clone());
+        let watches = session.watches.get_or_insert_with(transaction::no_watches);
+        watches.home = Some(errand.home.clone());
+        let has_home = args[1..].iter().filter(|key| home_of(context.settings, key).is_some());
+        for key in has_home {
+            if watches.keys_in_home.insert(key.to_vec()) {
+                watches.bytes += key.len();
+            }
+        }
     }
     context.host.send_home(errand, session)?;
     regions.terms().insert(session.id, terms);
     Ok(Some(Outcome::Later))
+}
+
+/// A former home hears too late of changes to a watched key, so EXEC answers as if there had been one.
+fn break_moved_watch(engine: &Engine, settings: &Settings, session: &Session) {
+    let Some(watches) = &session.watches else { return };
+    if watches.keys_in_home.iter().any(|key| home_of(settings, key) != watches.home.as_deref())
+        || watches.keys.keys().any(|(_, key)| is_abroad(engine, settings, key))
+    {
+        watches.make_dirty();
+    }
 }
 
 /// The client of a forwarded write could not read it in its own region.
