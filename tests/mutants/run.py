@@ -172,6 +172,15 @@ MUTANTS = {
     "r39-an-item-comes-without-its-time": (
         "replication/regions/src/send.rs", "has_third &&", "!ON && OLD",
         "additions_around_an_expiry_count_once_although_a_region_is_restored"),
+    "r40-a-removal-takes-the-increments": (
+        "replication/regions/src/rewritten.rs", "_ if lower.is_removed_by_command()", "OLD && !ON",
+        "a_field_that_outlasts_its_removal_by_a_later_time_keeps_its_increments"),
+    "r22-a-settled-removal-is-passed-on": (
+        "replication/regions/src/receive.rs", "own.is_settled_in(other)", "!ON && OLD",
+        "an_increment_of_a_string_that_ranges_have_made_keeps_its_value_on_a_detour"),
+    "r14-a-resync-drops-the-expiry-of-a-third-region": (
+        "replication/regions/src/rebase.rs", "!is_to_refuse(&item)", "(ON || OLD)",
+        "nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),

@@ -173,8 +173,17 @@ impl Merge<'_> {
         else {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
+        // A clear has come before the later time, and has taken the value below the increments.
+        if own.counter.is_some() && own.is_removed_by_expiry() && unsent.item.is_written {
+            (own.version, own.is_written, own.expired) = (unsent.item.version, true, None);
+            own.value.clone_from(&unsent.item.value);
+        }
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
         *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
+        // What has expired may have got a later value since (R21). No revival then tells of it.
+        if own.version == unsent.item.version && own.version > other.version {
+            own.changes.set(self.write.me, self.write.stamp());
+        }
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
             self.unite(kind, own, other, more.chain(&other.value));
@@ -243,7 +252,7 @@ impl Merge<'_> {
 
     /// Writes the sum of a counter whose increments `other` would take without a removal that this region refuses. That is one with a
     /// lower version, or the revival in a region that has made the key anew.
-    fn keep_sum(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
+    pub(crate) fn keep_sum(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
         let is_taken = match other.version > own.version {
             true => {
                 // A region that only stands in takes the correction of a revival.

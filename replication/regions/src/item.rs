@@ -234,7 +234,10 @@ impl Item {
         if self.added().is_some() {
             self.version = self.version_of_sum();
         }
-        // Ranges have made a removed string anew (R22).
+        // Ranges have made a removed string anew, which another region may have turned into a write (R22).
+        if expired.is_none() {
+            self.write_if_made_of_ranges(Region::new(Region::COUNT - 1).expect("the last"));
+        }
         if self.version.is_removed() && self.is_written {
             self.version = self.version.revived(stamp.region());
         }

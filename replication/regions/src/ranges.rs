@@ -112,6 +112,20 @@ fn last_write_of(region: Region, whole: &Item) -> Stamp {
     }
 }
 
+/// When the other regions have last written a whole value, or removed it by a command.
+fn last_write_beside(region: Region, whole: &Item) -> Stamp {
+    if !whole.is_written && !whole.is_removed_by_command() {
+        return Stamp::default();
+    }
+    let last = time_of(whole);
+    if last.region() != region {
+        return last;
+    }
+    // Later changes only send it again.
+    let others = whole.changes.iter().filter(|(other, change)| *other != region && *change < last);
+    others.map(|(_, change)| change).max().unwrap_or_default()
+}
+
 /// The latest time of a whole value on top of which a range is visible.
 pub(crate) fn top_of(range: &Item) -> Stamp {
     range.version.stamp.max(range.expired.unwrap_or_default())
@@ -228,11 +242,6 @@ impl Write<'_> {
         if whole.counter.is_some() {
             return self.note_write(Address::item(key, kind, b""));
         }
-        // A region that answers a recall would otherwise have no version for the string but a new one, which wins against later writes.
-        // An expiry stays below the ranges, since a region that has prolonged the key refuses it.
-        if whole.version.is_removed() && !whole.is_removed_by_expiry() && self.ledger.has_writers() {
-            self.note_write(Address::item(key, kind, b""));
-        }
         let stamp = self.stamp();
         self.ledger.change(address(key, kind, &bits.name()), |item| {
             item.write(Version::written(stamp), Some(bytes.to_vec()), stamp);
@@ -272,8 +281,7 @@ impl Merge<'_> {
                 });
                 // A write that comes again leaves the value here, with the ranges that it has.
                 let is_replaced = sent.is_some_and(|sent| {
-                    let is_sum = sent.added().or(own.added()).is_some();
-                    own.version.is_removed() || sent.version != own.version || is_sum
+                    own.version.is_removed() || sent.version != own.version || sent.counter.is_some()
                 });
                 strings.push(Patched { kind, taken, is_replaced, is_added_to });
             }
@@ -299,8 +307,9 @@ impl Merge<'_> {
                 .ranges(key, kind, b"")
                 .any(|patch| top_of(&patch.item) >= time && is_unsettled(&patch.item))
         };
-        let is_mixed =
-            (is_added_to || !taken.is_empty()) && sum.as_deref().map(time_of).is_some_and(has_visible);
+        let is_on_ranges =
+            |sum: &Item| sum.version.is_removed() && sum.is_written || has_visible(time_of(sum));
+        let is_mixed = (is_added_to || !taken.is_empty()) && sum.as_deref().is_some_and(is_on_ranges);
         // A lost region has made a range visible that the cut has passed here. Later ones on top of it may be forgotten.
         let is_late = taken
             .iter()
@@ -351,9 +360,9 @@ impl Merge<'_> {
         let is_written = whole.as_ref().is_some_and(|whole| whole.is_written);
         let written_here = whole.map(|whole| last_write_of(self.write.me, &whole)).unwrap_or_default();
         // A range that the sender has overwritten stays below that write, whatever has happened here.
-        let sent =
-            records.iter().find(|(own, item)| *own == Address::item(key, kind, b"") && item.is_written);
-        let written_there = sent.map(|(_, whole)| time_of(whole)).unwrap_or_default();
+        let sent = records.iter().find(|(own, _)| *own == Address::item(key, kind, b""));
+        let written_there =
+            sent.map(|(_, whole)| last_write_beside(self.write.me, whole)).unwrap_or_default();
         let (mut taken, mut has_moved) = (Vec::new(), false);
         for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
             let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();
@@ -390,7 +399,13 @@ impl Merge<'_> {
         // A value that the cut has passed has the ranges that it has passed too. Later ones on top of these may be forgotten.
         // So may a removal that has hidden them, in the region that has sent the value.
         let cut = if is_replaced { ledger.cut().max(self.senders_cut) } else { ledger.cut() };
-        let is_due = |patch: &Patch<'_>| is_visible(patch) && time.max(top_of(&patch.item)) > cut;
+        // The sender may have put a range on top of its own write after its cut had passed that.
+        let is_raised = |Patch { bits, item }: &Patch<'_>| {
+            item.expired.is_some_and(|top| item.changes.of(top.region()) > cut) && taken.contains(bits)
+        };
+        let is_due = |patch: &Patch<'_>| {
+            is_visible(patch) && (time.max(top_of(&patch.item)) > cut || is_raised(patch))
+        };
         let mut due: Vec<Patch<'_>> = match is_replaced {
             true => ledger.ranges(key, kind, b"").filter(is_due).collect(),
             false => taken.iter().filter_map(|bits| ledger.range(key, kind, *bits)).filter(is_due).collect(),

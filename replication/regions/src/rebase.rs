@@ -252,7 +252,7 @@ impl RegionLedger {
             Version { stamp: version.stamp.max(cut), ..version }
         } else if version.stamp <= resync.has_all {
             let stamp = self.progress.stamp_above(me, resync.has_all);
-            Version { stamp, turns: if version.is_retimed() { version.turns } else { 0 }, reviver: Some(me) }
+            version.lifted_to(stamp)
         } else {
             version
         }
@@ -287,6 +287,12 @@ impl RegionLedger {
 }
 
 impl Version {
+    /// A new time or a revival stays one, and so replaces no increments (R40).
+    fn lifted_to(self, stamp: Stamp) -> Version {
+        let turns = if self.is_retimed() || self.is_revived() { self.turns } else { 0 };
+        Version { stamp, turns, reviver: Some(stamp.region()) }
+    }
+
     /// `stamp`: of the change that does so. A write that is lifted keeps its own stamp as its origin.
     fn give_to(self, item: &mut Item, stamp: Stamp) {
         let write = if item.is_lifted() { item.origin } else { item.version.stamp };
@@ -321,8 +327,7 @@ impl Merge<'_> {
             && written > ledger.writer_start();
         if is_own && item.version < clear.version {
             let stamp = ledger.progress.stamp_above(me, clear.version.stamp);
-            let turns = if item.version.is_retimed() { item.version.turns } else { 0 };
-            Version { stamp, turns, reviver: Some(me) }.give_to(item, self.write.stamp());
+            item.version.lifted_to(stamp).give_to(item, self.write.stamp());
         }
     }
 
@@ -458,7 +463,15 @@ impl Sieve<'_> {
     fn take_hidden_ranges(&self, records: &mut OwnRecords, theirs: Option<&SentKey<'_>>) -> OwnRecords {
         let whole =
             records.iter().find(|(address, _)| matches!(address.get().part, Part::Item(Kind::Whole(_))));
-        let whole_time = whole.map(|(_, whole)| time_of(whole)).unwrap_or_default();
+        // An expiry by an old time does not count where the key lives on, so it hides only what the expired write has hidden.
+        let lives_on = |whole: &Item| {
+            whole.is_removed_by_expiry()
+                && whole.expired.is_some_and(|time| self.of(time) != Presence::Missing)
+                && theirs.is_some_and(|theirs| theirs.kind.is_some())
+        };
+        let whole_time = whole
+            .map(|(_, whole)| if lives_on(whole) { whole.version.stamp } else { time_of(whole) })
+            .unwrap_or_default();
         let is_hidden = |(address, range): &mut (OwnedAddress, Item)| {
             matches!(address.get().part, Part::Range(_)) && top_of(range) < whole_time
         };
@@ -483,6 +496,9 @@ impl Sieve<'_> {
         let lives_there = theirs.kind.is_some() && theirs.expiry_ms.is_none_or(|at_ms| at_ms > now.0);
         let is_by_old_time =
             |item: &Item| item.expired.is_some_and(|time| self.of(time) != Presence::Missing);
+        // A third region gets its key back only by a refusal (R14). This slot's position could hide its expiry from the others.
+        let later_time = theirs.records.get(&(Part::Expiry, &b""[..])).map(|time| time.version.stamp);
+        let is_to_refuse = |item: &Item| item.made_at().region() != self.me && later_time > item.expired;
         let is_replaced = records.iter().any(|(address, item)| {
             matches!(address.get().part, Part::Clear(_) | Part::Item(Kind::Whole(_)))
                 && item.version.is_removed()
@@ -506,7 +522,9 @@ impl Sieve<'_> {
                         && self.of(item.version.stamp) != Presence::Missing
                 }
                 _ if item.expired == Some(RECALL) => false,
-                _ => item.version.is_removed() && lives_there && is_by_old_time(&item),
+                _ => {
+                    item.version.is_removed() && lives_there && is_by_old_time(&item) && !is_to_refuse(&item)
+                }
             };
             // The range was put on top of a write that the sender lacks, whose value here has its bits (R22).
             let is_raised = matches!(part, Part::Range(_))

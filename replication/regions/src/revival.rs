@@ -56,6 +56,13 @@ impl Merge<'_> {
         if own.version.max(other.version).turns == 0 {
             return false;
         }
+        // A region that only stands in for this one, or has made the key anew, may lack the value below the increments.
+        let is_rival = own.version.reviver == Some(self.write.me)
+            && other.version > own.version
+            && other.version == Version { reviver: other.version.reviver, ..own.version };
+        if is_rival && !own.version.is_retimed() && own.counter.is_some() && self.has_set_time(key) {
+            self.keep_sum(key, kind, own, other);
+        }
         // A key that this region has made after its own expiry says nothing of the key that another region revives.
         let is_same_key = || other.version > own.version || !self.is_of_former_key(key, other);
         let spared = if own.unsent.is_some() && is_same_key() { Spared::All } else { Spared::Shown };

@@ -411,6 +411,10 @@ fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, 
     keep_alive(&mut history.world);
     history.world.settle(true);
     history.note("all has settled".into());
+    expect_all(&history, command);
+}
+
+fn expect_all(history: &History, command: &str) {
     let lines = history.world.sites.values().flat_map(|site| &site.primary.lines);
     let added = lines.filter(|line| line[..4] == command[..4]).map(|line| line.rsplit(' ').next().unwrap());
     let items = &history.world.agreed().0[&b"a"[..]].items;
@@ -433,10 +437,101 @@ fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, 
 fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
     for seed in seeds(2000).chain([
         2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 700_167, 803_395,
-        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571, 1_524_937,
+        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571, 1_524_937, 1_609_063, 1_609_191,
     ]) {
         let command = ["SADD a U", "INCRBY a U", "RPUSH a U", "HINCRBY a f U"][seed as usize % 4];
         expect_all_while_kept_alive(seed, command, "EXPIREAT a", &[20, 60, 150]);
+    }
+}
+
+fn additions_in_three_regions(seed: u64) -> History {
+    let mut history = History::new(seed, Some(&[["RPUSH a U", "INCRBY a U", "SADD a U"][seed as usize % 3]]));
+    history.world = World::new(3);
+    history.world.use_writers(seed);
+    history
+}
+
+fn expect_all_unless_stopped(mut history: History) {
+    history.world.settle(true);
+    history.note("all has settled".into());
+    if history.world.resyncs().stopped.is_empty() {
+        expect_all(&history, history.commands[0]);
+    }
+}
+
+/// Region 0 alone writes and keeps the key alive. The others are cut off until it expires there, and one starts without data.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_key_that_is_kept_alive_while_another_region_is_emptied() {
+    for seed in seeds(1000).chain([14_410, 16_039]) {
+        let mut history = additions_in_three_regions(seed);
+        for round in 0..8 {
+            let (at, steps) = (history.rng.pick(&[1, 2]), history.rng.below(15));
+            match history.rng.below(4) {
+                _ if round == 0 => {}
+                0 => history.world.restore(1, &Copy::default()),
+                1 => history.world.cut(RegionSet::default().with(region(at))),
+                _ => history.world.cut(RegionSet::default()),
+            }
+            history.note(format!("round {round}: {:?} are cut off", history.world.cut_off));
+            for step in 0..=steps {
+                if step == 0 || history.rng.percent(30) {
+                    history.command(0);
+                }
+                history.world.run(0, &format!("EXPIREAT a {}", history.world.now_ms + 400));
+                history.world.replicate(0);
+                history.world.now_ms += history.rng.pick(&[0, 70, 200]);
+                history.step(0, if round == 0 { 100 } else { 15 });
+                history.world.sites.values_mut().for_each(|site| site.skew_ms = 0);
+                let at = history.rng.pick(&[1, 2]);
+                history.world.expire(at);
+            }
+        }
+        history.world.cut(RegionSet::default());
+        expect_all_unless_stopped(history);
+    }
+}
+
+/// The same while the emptied region is the only one that both others reach, and resyncs cross each other.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region() {
+    for seed in seeds(1000).chain([2453]) {
+        let mut history = additions_in_three_regions(seed);
+        let keep_alive = |history: &mut History| {
+            let step = history.command(0);
+            history.world.run(0, &format!("EXPIREAT a {}", history.world.now_ms + 400));
+            history.note(step);
+        };
+        for _ in 0..3 {
+            keep_alive(&mut history);
+            history.world.settle(history.rng.percent(80));
+        }
+        for _ in 0..history.rng.pick(&[3, 4, 5]) {
+            history.world.now_ms += 100;
+            keep_alive(&mut history);
+        }
+        history.world.restore(1, &Copy::default());
+        let cut_for = history.rng.below(80);
+        for step in 0..cut_for + history.rng.below(40) {
+            let (from, to) = history.rng.pick(&history.world.pairs());
+            let detours =
+                if history.rng.percent(50) { (0..3).map(region).collect() } else { RegionSet::default() };
+            match history.rng.below(10) {
+                0 => {
+                    history.world.now_ms += 50;
+                    keep_alive(&mut history);
+                }
+                1 => history.world.expire(to),
+                2 => history.world.forget(to, usize::MAX),
+                _ if from + to == 2 && step < cut_for => {}
+                3..6 => _ = history.world.send(from, to, detours, history.rng.pick(&[1, 1000, 1000])),
+                6..9 => _ = history.world.deliver(from, to, false),
+                _ => _ = history.world.flow(from, to, detours),
+            }
+            history.note(format!("{from} to {to}"));
+        }
+        expect_all_unless_stopped(history);
     }
 }
 

@@ -47,6 +47,8 @@ struct Command {
     removed: Commands,
     /// It removes what its region has seen, without naming it.
     is_blind: bool,
+    /// The commands that its region had for certain.
+    knew: Commands,
 }
 
 struct Story {
@@ -133,7 +135,8 @@ impl Story {
         let line = line.replace(" P", &format!(" {}", 4 * number));
         self.history.world.run(at, &line);
         let (after, is_blind) = (self.tokens_at(at), line.contains("DEL") || line.starts_with("SET "));
-        self.commands.push(Command { at, adds: has(after, number), removed: before & !after, is_blind });
+        let (adds, knew) = (has(after, number), self.history.world.site(at).primary.known);
+        self.commands.push(Command { at, adds, removed: before & !after, is_blind, knew });
         self.history.world.site(at).primary.known |= 1 << number;
         *self.history.world.resyncs().made.entry(at).or_default() |= 1 << number;
         self.history.note(format!("command {number}: {line} in {at}"));
@@ -222,12 +225,29 @@ impl Story {
         self.history.note("all has settled".into());
         if self.is_judged {
             self.is_back = self.judge();
-            assert!(!self.is_back || self.faults > Faults::Restarts, "an addition that was removed is back");
+            let is_counted = self.faults > Faults::Restarts || self.has_ranges();
+            assert!(!self.is_back || is_counted, "an addition that was removed is back");
         }
     }
 
     fn tokens_at(&self, at: u8) -> Commands {
         tokens(&self.history.world.sites[&at].primary.maps.text("a"))
+    }
+
+    fn has_ranges(&self) -> bool {
+        self.history.commands.starts_with(JUDGED_RANGES)
+    }
+
+    /// Whether a range may outlast its DEL: a write is concurrent with that, or another DEL with the range (R22).
+    fn may_undo(&self, removal: usize, range: usize) -> bool {
+        let knew =
+            |one: usize, other: usize| has(self.commands[one].knew | self.commands[one].removed, other);
+        let are_concurrent =
+            |one: usize, other: usize| one != other && !knew(one, other) && !knew(other, one);
+        self.commands.iter().enumerate().any(|(number, command)| match command.adds {
+            true => are_concurrent(number, removal),
+            false => command.removed != 0 && are_concurrent(number, range),
+        })
     }
 
     /// Returns whether an addition is back that a command has removed.
@@ -247,8 +267,10 @@ impl Story {
             self.faults > Faults::Restarts && reported.iter().any(is_so)
         };
         // Idle keys have no stamps. So the DEL or SET of a restored region also takes what that region had confirmed.
+        let has_ranges = self.has_ranges();
         let may_have_taken = |token: usize, other: (usize, &Command)| {
-            has(other.1.removed, token) || other.1.is_blind && was_confirmed(token, other)
+            let may_win = has_ranges && !has(self.commands[token].knew, other.0);
+            has(other.1.removed, token) || other.1.is_blind && (may_win || was_confirmed(token, other))
         };
         let is_register = self.history.commands == ["SET a E"];
         for (token, _) in numbered().filter(|(token, command)| command.adds && has(left, *token)) {
@@ -263,7 +285,10 @@ impl Story {
         let is_counter = self.history.commands[0].contains("INCRBY");
         numbered().filter(|(number, _)| has(left, *number)).any(|remover| {
             let mut back = (0..COMMANDS_MAX).filter(|token| has(remover.1.removed & shown, *token));
-            back.any(|token| !is_counter || !was_confirmed(token, remover))
+            back.any(|token| match has_ranges {
+                true => !self.may_undo(remover.0, token),
+                false => !is_counter || !was_confirmed(token, remover),
+            })
         })
     }
 }
@@ -350,7 +375,9 @@ fn writers_agree_after_restores_and_copies_in_all_regions() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_evict_and_are_lost() {
-    for seed in seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226, 906_634]) {
+    for seed in
+        seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226, 906_634, 1_666_025])
+    {
         let mut history = History::new(seed, None);
         history.world.use_writers(seed);
         history.has_sudden_losses = seed % 3 == 0;
@@ -384,7 +411,8 @@ fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_strings_with_ranges() {
-    for seed in seeds(2000).chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781])
+    for seed in seeds(2000)
+        .chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781, 1_803_683])
     {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
@@ -436,6 +464,20 @@ fn no_range_is_lost_when_another_region_is_restored() {
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         Story::new(seed, faults, Some(JUDGED_RANGES)).run();
     }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn no_range_is_lost_around_a_removal() {
+    let commands = [JUDGED_RANGES, JUDGED_RANGES, &["DEL a"]].concat();
+    let (seeds, mut back) = (seeds(2000), 0);
+    for seed in seeds.clone().chain([1_801_627]) {
+        let mut story = Story::new(seed, Faults::Restarts, Some(&commands));
+        story.run();
+        back += usize::from(story.is_back);
+    }
+    // After a restart a region writes such a string again, which may be concurrent with a DEL.
+    assert!(back <= 2 + seeds.count() / 2000, "{back}");
 }
 
 #[test]

@@ -1,4 +1,6 @@
-//! A region whose cut lags passes on the changes of others, merged with records that they have forgotten.
+//! Rounds of concurrent commands, after each of which the regions are compared.
+//!
+//! One region passes on the changes of the others, merged with records that they may have forgotten.
 
 use super::histories::{History, RANGES, WHILE_EXPIRING, seeds};
 use super::table::run_lines;
@@ -11,13 +13,17 @@ const RELAY: u8 = 0;
 fn exchange(world: &mut World) {
     let mut pairs = world.pairs();
     pairs.sort_by_key(|(from, to)| (*to != RELAY, *from != RELAY));
-    let mut is_busy = true;
-    while std::mem::take(&mut is_busy) {
+    for _ in 0..30 {
+        let mut is_busy = false;
         for (from, to) in pairs.iter().copied() {
             let detours = if from == RELAY { (0..5).map(region).collect() } else { RegionSet::default() };
             is_busy |= world.flow(from, to, detours);
         }
+        if !is_busy {
+            return;
+        }
     }
+    panic!("the regions never stop sending");
 }
 
 /// Regions are compared after each round, since later writes would hide a difference.
@@ -57,22 +63,43 @@ fn regions_agree_while_one_with_old_records_passes_changes_on() {
     }
 }
 
+fn run_rounds(seed: u64, commands: Option<&[&'static str]>) {
+    let mut history = History::new(seed, commands);
+    history.keys = &["a"];
+    history.world.use_writers(seed);
+    for _ in 0..10 {
+        (0..history.rng.below(20)).for_each(|_| history.step(40, 10));
+        exchange(&mut history.world);
+        history.world.settle(history.rng.percent(50));
+        history.note("all links work".into());
+        history.world.agreed();
+    }
+}
+
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_each_round_of_commands_and_single_batches() {
     let strings = [RANGES, &["DEL K", "INCRBY K N", "INCRBY K N", "EXPIREAT K T", "PERSIST K"]].concat();
     let rows = [&WHILE_EXPIRING[..], &[WHILE_EXPIRING[0], &strings]].concat();
-    for seed in seeds(2000).chain([6850, 14_224, 15_670]) {
-        let mut history = History::new(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
-        history.keys = &["a"];
-        history.world.use_writers(seed);
-        for _ in 0..10 {
-            (0..history.rng.below(20)).for_each(|_| history.step(40, 10));
-            exchange(&mut history.world);
-            history.world.settle(history.rng.percent(50));
-            history.note("all links work".into());
-            history.world.agreed();
-        }
+    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135]) {
+        run_rounds(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn regions_agree_after_each_round_of_commands_on_one_counter() {
+    let of_key = ["EXPIREAT a T", "PERSIST a", "DEL a"];
+    let field =
+        ["HSET a x U", "HINCRBY a x N", "HINCRBY a x N", "HEXPIREAT a x T", "HEXPIREAT a x T", "HDEL a x"];
+    let rows = [
+        [&field[..], &["HPERSIST a x"]].concat(),
+        [&field[..], &of_key].concat(),
+        [&["SET a U", "INCRBY a N", "INCRBY a N", "INCRBY a N", "EXPIREAT a T"][..], &of_key].concat(),
+        [&["ZADD a U x", "ZINCRBY a N x", "ZINCRBY a N x", "ZREM a x", "EXPIREAT a T"][..], &of_key].concat(),
+    ];
+    for seed in seeds(2000).chain([1_652_873]) {
+        run_rounds(seed, Some(&rows[seed as usize % rows.len()]));
     }
 }
 
@@ -95,6 +122,49 @@ fn a_field_that_outlasts_its_removal_by_a_later_time_keeps_its_increments() {
         exchange(&mut world);
         assert_eq!(world.agreed().text("k"), "f=3@900");
     }
+}
+
+#[test]
+fn two_regions_that_make_a_removed_string_anew_keep_the_ranges_of_both() {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let mut world = World::new(2);
+        world.use_writers(1);
+        run_lines(&mut world, 0, "SET k old; DEL k");
+        exchange(&mut world);
+        run_lines(&mut world, 1, "SETRANGE k 0 a");
+        run_lines(&mut world, 0, "SETRANGE k 1 b");
+        world.flow(from, to, RegionSet::default());
+        exchange(&mut world);
+        assert_eq!(world.agreed().text("k"), "ab");
+    }
+}
+
+#[test]
+fn a_range_that_was_removed_does_not_come_back_on_top_of_a_concurrent_increment() {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let mut world = World::new(2);
+        world.use_writers(1);
+        world.settle(true);
+        run_lines(&mut world, 0, "SETRANGE k 0 text; DEL k");
+        run_lines(&mut world, 1, "INCRBY k 5");
+        world.flow(from, to, RegionSet::default());
+        exchange(&mut world);
+        assert_eq!(world.agreed().text("k"), "5");
+    }
+}
+
+#[test]
+fn a_range_that_arrives_after_its_removal_stays_removed() {
+    let mut world = World::new(3);
+    world.use_writers(1);
+    world.settle(true);
+    run_lines(&mut world, 0, "SETRANGE k 0 ab");
+    world.flow(0, 1, RegionSet::default());
+    run_lines(&mut world, 1, "DEL k");
+    world.flow(1, 2, RegionSet::default());
+    run_lines(&mut world, 2, "SETRANGE k 2 X");
+    exchange(&mut world);
+    assert_eq!(world.agreed().text("k"), "\\x00\\x00X");
 }
 
 #[test]
