@@ -136,7 +136,7 @@ impl Write<'_> {
         match earlier {
             // The increments add to all that has expired before.
             Some(mut earlier) if earlier.is_continued_by(&unsent.item) => {
-                earlier.item.join_totals(&unsent.item);
+                earlier.item.join_totals_behind(&unsent.item, cut);
                 earlier.item.changes.join(&unsent.item.changes);
                 earlier.last = unsent.last;
                 // A later time has brought it back in between.

@@ -463,7 +463,7 @@ fn expect_all_unless_stopped(mut history: History) {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_key_that_is_kept_alive_while_another_region_is_emptied() {
-    for seed in seeds(1000).chain([14_410, 16_039]) {
+    for seed in seeds(1000).chain([14_410, 16_039, 1_903_624]) {
         let mut history = additions_in_three_regions(seed);
         for round in 0..8 {
             let (at, steps) = (history.rng.pick(&[1, 2]), history.rng.below(15));
