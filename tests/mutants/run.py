@@ -178,6 +178,18 @@ MUTANTS = {
     "r22-a-settled-removal-is-passed-on": (
         "replication/regions/src/receive.rs", "own.is_settled_in(other)", "!ON && OLD",
         "an_increment_of_a_string_that_ranges_have_made_keeps_its_value_on_a_detour"),
+    "r39-expiry-takes-the-new-counter": (
+        "replication/regions/src/floors.rs", "floors != Totals::default()", "!ON && OLD",
+        "a_counter_that_is_made_anew_outlasts_the_expiry_in_a_region_with_an_old_time"),
+    "r38-restored-region-misses-an-expiry": (
+        "replication/regions/src/receive.rs", "!had_time &&", "!ON && OLD",
+        "additions_around_an_expiry_count_once_although_a_region_is_restored"),
+    "r22-removed-range-comes-back": (
+        "replication/regions/src/ranges.rs", "!whole.has_seen_range(range.version.stamp)", "(ON || OLD)",
+        "a_range_that_was_replaced_does_not_come_back_on_top_of_a_concurrent_removal"),
+    "r22-removal-counts-again": (
+        "replication/regions/src/removed_ranges.rs", "!item.may_be_late()", "!ON && OLD",
+        "no_range_is_lost_around_a_removal"),
     "r14-a-resync-drops-the-expiry-of-a-third-region": (
         "replication/regions/src/rebase.rs", "!is_to_refuse(&item)", "(ON || OLD)",
         "nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region"),

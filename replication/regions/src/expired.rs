@@ -3,7 +3,7 @@
 //! That region merges the kept state as if it had arrived in time, and then refuses the expiry (R14). Other regions pass it on.
 //! A key that a region has made since the expiry is another key, and gets nothing of the expired one.
 
-use crate::address::{Address, OwnedAddress};
+use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::removal_of;
 use crate::item::{Context, Item, Version};
 use crate::receive::Merge;
@@ -11,6 +11,7 @@ use crate::rewritten::Spared;
 use crate::timed::value_ms;
 use crate::{Kind, Stamp, Write};
 use proto::WallMs;
+use std::collections::BTreeSet;
 
 /// Of a value that is kept beside a later one. A batch has no room for two of the longest strings.
 const REPLACED_BYTES_MAX: usize = 64 << 20;
@@ -169,7 +170,8 @@ impl Merge<'_> {
         let kept = own.unsent.take();
         let sent = other.unsent.as_deref().filter(|unsent| unsent.is_news(cut));
         let is_removed = other.is_removed_by_command() && !other.is_live();
-        let Some(unsent) = sent.filter(|unsent| !is_removed && self.wants(address.key, kind, own, unsent))
+        let Some(unsent) =
+            sent.filter(|unsent| !is_removed && self.wants(address.key, kind, own, (other, unsent)))
         else {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
@@ -177,6 +179,10 @@ impl Merge<'_> {
         if own.counter.is_some() && own.is_removed_by_expiry() && unsent.item.is_written {
             (own.version, own.is_written, own.expired) = (unsent.item.version, true, None);
             own.value.clone_from(&unsent.item.value);
+        }
+        if unsent.item.is_removed_by_expiry() {
+            // The counter had expired before, and what that expiry has taken comes back too.
+            own.join_totals_behind(&unsent.item, cut);
         }
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
         *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
@@ -187,8 +193,10 @@ impl Merge<'_> {
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
             self.unite(kind, own, other, more.chain(&other.value));
-        } else {
-            self.keep_sum(address.key, kind, own, other);
+        } else if other.version <= own.version && !own.version.is_removed() && other.has_seen_more_than(own) {
+            // An expiry below this region's write is not refused, and would take the increments on top of that.
+            let version = own.version.removed(self.write.ledger.cut()).revived(self.write.me);
+            self.write_what_is_taken(kind, own, other, version);
         }
         // The region that has set the time has the last word, unless it may have lost the key.
         if self.has_set_time(address.key) && !self.write.ledger.is_pending() || unsent.key_time.is_none() {
@@ -196,6 +204,36 @@ impl Merge<'_> {
         } else {
             self.join_unsent(kind, (own, kept), (other, sent))
         }
+    }
+
+    /// Takes the items out of the ledger whose expiry has come before this region had its later time back. They are to be merged again,
+    /// together with the `records` that bring the time.
+    #[cold]
+    pub(crate) fn take_back_expiries(
+        &mut self,
+        key: &[u8],
+        records: &[(Address<'_>, &Item)],
+    ) -> Vec<(OwnedAddress, Item)> {
+        let kind = records.iter().find_map(|(address, _)| match address.part {
+            Part::Item(kind @ Kind::Collection(_)) => Some(kind),
+            _ => None,
+        });
+        let Some(kind) = kind else { return Vec::new() };
+        let sent = BTreeSet::from_iter(records.iter().map(|(address, _)| *address));
+        let mut expired = Vec::new();
+        for (address, item) in self.write.ledger.items(key, kind) {
+            if item.unsent.is_some()
+                && !item.is_live()
+                && self.has_prolonged(key, &item)
+                && !sent.contains(&address)
+            {
+                expired.push((OwnedAddress::new(address), item.into_owned()));
+            }
+        }
+        for (address, _) in &expired {
+            self.write.ledger.change(address.get(), |own| *own = Item::default());
+        }
+        expired
     }
 
     /// What a region passes on that has not prolonged an item. Each state comes with what has expired of it.
@@ -250,30 +288,8 @@ impl Merge<'_> {
         }
     }
 
-    /// Writes the sum of a counter whose increments `other` would take without a removal that this region refuses. That is one with a
-    /// lower version, or the revival in a region that has made the key anew.
-    pub(crate) fn keep_sum(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) {
-        let is_taken = match other.version > own.version {
-            true => {
-                // A region that only stands in takes the correction of a revival.
-                let is_correction = own.version.is_revived()
-                    && own.version.stamp == other.version.stamp
-                    && own.version.turns < other.version.turns;
-                let may_insist = !is_correction || self.has_set_time(key);
-                other.version.is_revived()
-                    && may_insist
-                    && self.write.shown(kind, &own.as_seen_by(other)) != other.value
-            }
-            false => !own.version.is_removed() && other.has_seen_more_than(own),
-        };
-        if is_taken {
-            let version = own.version.max(other.version).removed(self.write.ledger.cut());
-            self.write_what_is_taken(kind, own, other, version.revived(self.write.me));
-        }
-    }
-
     /// Whether this region has prolonged the same key or item that has expired elsewhere.
-    fn wants(&self, key: &[u8], kind: Kind, own: &Item, unsent: &Unsent) -> bool {
+    fn wants(&self, key: &[u8], kind: Kind, own: &Item, (other, unsent): (&Item, &Unsent)) -> bool {
         // Only a record knows which increments this region has had of a counter that has expired before.
         if unsent.at <= self.write.ledger.cut() && own.changes.of(unsent.at.region()) < unsent.at {
             return false;
@@ -296,8 +312,14 @@ impl Merge<'_> {
                 && own.version <= unsent.item.version
                 && self.is_early(kind, own, &unsent.item);
         };
-        !self.is_made_since(key, known, due)
+        let is_refused =
+            |known| self.refuses_expiry(key, known) || self.stands_in(key, (own, &unsent.item), known);
+        // A removal takes the increments of all expiries that it was merged with, so its revival needs them all.
+        let of_removal = other
+            .expired
+            .filter(|_| other.is_removed_by_expiry() && other.counter.is_some() && !other.has_run_out());
+        (own.is_revived_counter() || !self.is_made_since(key, known, due))
             && !self.has_expired_here(key, kind, own)
-            && (self.refuses_expiry(key, known) || self.stands_in(key, (own, &unsent.item), known))
+            && (is_refused(known) || of_removal.is_some_and(is_refused))
     }
 }

@@ -71,12 +71,14 @@ pub(crate) struct Counter {
     pub totals: Totals,
     /// The totals as a write or a removal has seen them.
     pub seen: Totals,
+    /// Of a removal by expiry: it takes nothing above these, whatever it has seen (`floors.rs`). Only slots with writers keep them.
+    pub floors: Option<Box<Totals>>,
 }
 
 impl Counter {
     /// For each writer that has added more than was seen: when it did so last, and how much more.
     fn unseen(&self) -> impl Iterator<Item = (Stamp, Amount)> {
-        self.totals.iter().filter_map(|(region, total)| match self.seen.like(region, total) {
+        self.totals.iter().filter_map(|(region, total)| match self.taken(region, total) {
             Some(seen) if (seen.first, seen.last) >= (total.first, total.last) => None,
             Some(seen) if seen.first == total.first => Some((total.last, total.sum.minus(seen.sum))),
             _ => Some((total.last, total.sum)),
@@ -113,6 +115,8 @@ pub(crate) struct Item {
     /// removal by a command or by its key's expiry. Only slots with writers keep it.
     pub born: Stamp,
     pub unsent: Option<Box<Unsent>>,
+    /// Of a whole value: each region's last range that its write or removal has seen (`removed_ranges.rs`). Only slots with writers keep it.
+    pub seen_ranges: Option<Box<ByRegion<Stamp>>>,
 }
 
 impl Item {
@@ -136,6 +140,7 @@ impl Item {
                 && self.edited.is_none()
                 && self.born == Stamp::default()
                 && self.unsent.is_none()
+                && self.seen_ranges.is_none()
         })
     }
     /// The stamp for which it equals [`Item::written`].
@@ -195,7 +200,10 @@ impl Item {
     }
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
-        self.version > other.version || self.has_added_more_than(other) || self.has_seen_more_than(other)
+        self.version > other.version
+            || self.has_added_more_than(other)
+            || self.has_seen_more_than(other)
+            || self.version == other.version && self.has_seen_more_ranges_than(other)
     }
     /// What the keyspace is to show of a state that has its written value.
     pub fn shown(&self, kind: Kind, values: &dyn Values) -> Option<Vec<u8>> {
@@ -220,6 +228,8 @@ impl Item {
             self.unsent.as_ref().map_or(0, |unsent| size_of::<Unsent>() + unsent.item.outside_bytes());
         self.value.as_ref().map_or(0, Vec::len)
             + self.counter.as_ref().map_or(0, |_| size_of::<Counter>())
+            + self.seen_ranges.as_ref().map_or(0, |_| size_of::<ByRegion<Stamp>>())
+            + self.floors().map_or(0, |_| size_of::<Totals>())
             + unsent
     }
 
@@ -291,7 +301,7 @@ impl Item {
     }
     fn see_totals(&mut self, stamp: Stamp) {
         if let Some(counter) = &mut self.counter {
-            counter.seen = counter.totals.clone();
+            (counter.seen, counter.floors) = (counter.totals.clone(), None);
         }
         self.changes.set(stamp.region(), stamp);
         (self.origin, self.edited, self.born) = (Stamp::default(), None, Stamp::default());
@@ -334,9 +344,17 @@ impl Item {
             (self.version, self.is_written, self.expired) = (other.version, other.is_written, expired);
             self.value.clone_from(&other.value);
             self.born = other.born;
+            self.seen_ranges.clone_from(&other.seen_ranges);
+            self.drop_floors();
         } else if other.version == self.version {
+            self.see_ranges(other.seen_ranges.as_deref());
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
+        }
+        if !self.is_removed_by_expiry() {
+            self.drop_floors();
+        } else if other.version == self.version {
+            self.lower_floors(other.floors());
         }
     }
 

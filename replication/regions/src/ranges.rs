@@ -3,7 +3,7 @@
 //! Each range is a record with its bits. The keyspace shows the string's last whole value, with the *visible* ranges on top of it. Of
 //! the same bits the later range counts. A range is visible if it is later than that value, or than the string's removal. A region that
 //! receives a range from before its own write of the string had not seen it, and makes it visible: [`Item::expired`] of a range is the
-//! write that it stands on top of.
+//! write that it stands on top of. No range is visible on a write or a removal that has seen it (`removed_ranges.rs`).
 //!
 //! A removed string that has visible ranges is *written* in the ledger alone. Batches tell only of its removal.
 //!
@@ -131,7 +131,23 @@ pub(crate) fn top_of(range: &Item) -> Stamp {
     range.version.stamp.max(range.expired.unwrap_or_default())
 }
 
+/// A region may put a range on top of its own write when a cut has passed that.
+fn is_raised_after(range: &Item, cut: Stamp) -> bool {
+    range.expired.is_some_and(|top| range.changes.of(top.region()).min(range.edited_at()) > cut)
+}
+
+/// Whether a range stands on top of this state of its whole value.
+pub(crate) fn is_visible(range: &Item, whole: &Item) -> bool {
+    top_of(range) >= time_of(whole) && !whole.has_seen_range(range.version.stamp)
+}
+
 impl Item {
+    /// Puts a range on top of the whole value of the time `top`.
+    fn raise(&mut self, top: Stamp, stamp: Stamp) {
+        (self.expired, self.edited) = (Some(top), None);
+        self.changes.set(stamp.region(), stamp);
+    }
+
     /// Whether another region has forgotten the record of this value, and has added to it.
     pub(crate) fn is_settled_in(&self, other: &Item) -> bool {
         other.version == Version::default() && other.counter.is_some() && other.value == self.value
@@ -187,10 +203,9 @@ impl RegionLedger {
     pub(crate) fn write_range_again(&mut self, range: Address<'_>, me: Region) {
         let (Part::Range(number), Some(bits)) = (range.part, Bits::of_name(range.name)) else { return };
         let (key, kind) = (range.key, Kind::Whole(number));
-        let time =
-            self.record(Address::item(key, kind, b"")).map(|whole| time_of(&whole)).unwrap_or_default();
+        let whole = self.record(Address::item(key, kind, b"")).unwrap_or_default();
         let mut visible = self.ranges_at(key, kind, bits);
-        visible.retain(|patch| top_of(&patch.item) >= time);
+        visible.retain(|patch| is_visible(&patch.item, &whole));
         if !visible.iter().any(|patch| patch.bits == bits) {
             return;
         }
@@ -302,19 +317,19 @@ impl Merge<'_> {
         let sum = ledger.record(whole).filter(|item| item.added().is_some());
         // The value that the sender has added to has the ranges that its cut has passed.
         let is_unsettled = |range: &Item| range.changes.greatest() > self.senders_cut || !taken.is_empty();
-        let has_visible = |time| {
+        let has_visible = |sum: &Item| {
             ledger
                 .ranges(key, kind, b"")
-                .any(|patch| top_of(&patch.item) >= time && is_unsettled(&patch.item))
+                .any(|patch| is_visible(&patch.item, sum) && is_unsettled(&patch.item))
         };
-        let is_on_ranges =
-            |sum: &Item| sum.version.is_removed() && sum.is_written || has_visible(time_of(sum));
+        let is_on_ranges = |sum: &Item| sum.version.is_removed() && sum.is_written || has_visible(sum);
         let is_mixed = (is_added_to || !taken.is_empty()) && sum.as_deref().is_some_and(is_on_ranges);
         // A lost region has made a range visible that the cut has passed here. Later ones on top of it may be forgotten.
+        let state = ledger.record(whole).unwrap_or_default();
         let is_late = taken
             .iter()
             .filter_map(|bits| ledger.range(key, kind, *bits))
-            .any(|patch| patch.item.version.stamp <= ledger.cut());
+            .any(|patch| patch.item.version.stamp <= ledger.cut() && is_visible(&patch.item, &state));
         if sum.is_none() || is_mixed {
             self.show_ranges(key, kind, &taken, is_replaced);
         }
@@ -324,6 +339,7 @@ impl Merge<'_> {
             let (time, progress) = (time_of(&item), &ledger.progress);
             item.is_removed_by_command()
                 && item.is_written
+                && item.may_be_late()
                 && progress.has_pending_writer(time.region())
                 && time <= progress.positions().of(time.region())
         };
@@ -342,10 +358,7 @@ impl Merge<'_> {
         let hidden = hidden.filter(|patch| (time_of(own)..time_of(removal)).contains(&top_of(&patch.item)));
         for name in Vec::from_iter(hidden.map(|patch| patch.bits.name())) {
             let (stamp, top) = (self.write.stamp(), time_of(removal));
-            self.write.ledger.change(address(key, kind, &name), |range| {
-                range.expired = Some(top);
-                range.changes.set(stamp.region(), stamp);
-            });
+            self.write.ledger.change(address(key, kind, &name), |range| range.raise(top, stamp));
         }
     }
 
@@ -373,11 +386,12 @@ impl Merge<'_> {
             // A range that the cut has passed was seen here, also if its record is forgotten.
             let is_unseen = is_new && item.version.stamp > self.write.ledger.cut();
             if is_unseen && top_of(&item) < written_here && top_of(&item) >= written_there {
-                item.expired = Some(written_here);
-                item.changes.set(self.write.me, self.write.stamp());
+                item.raise(written_here, self.write.stamp());
             }
             // After a resync a range may come again, also when it is forgotten here.
-            let has_news = (is_new || top_of(&item) > top_before) && top_of(&item) > self.write.ledger.cut();
+            let cut = self.write.ledger.cut();
+            let has_news = (is_new || top_of(&item) > top_before)
+                && (top_of(&item) > cut || is_raised_after(&item, cut));
             self.write.ledger.change(*own, |record| *record = item);
             has_moved = true;
             if has_news || !self.write.ledger.has_writers() {
@@ -394,15 +408,16 @@ impl Merge<'_> {
     /// Puts ranges into the keyspace: those at some bits, or all if the string has got another value or has been removed.
     fn show_ranges(&mut self, key: &[u8], kind: Kind, taken: &[Bits], is_replaced: bool) {
         let (whole, ledger) = (Address::item(key, kind, b""), &*self.write.ledger);
-        let time = ledger.record(whole).map(|whole| time_of(&whole)).unwrap_or_default();
-        let is_visible = |patch: &Patch<'_>| top_of(&patch.item) >= time;
+        let state = ledger.record(whole).unwrap_or_default().into_owned();
+        let (time, is_visible) = (time_of(&state), |patch: &Patch<'_>| is_visible(&patch.item, &state));
         // A value that the cut has passed has the ranges that it has passed too. Later ones on top of these may be forgotten.
-        // So may a removal that has hidden them, in the region that has sent the value.
-        let cut = if is_replaced { ledger.cut().max(self.senders_cut) } else { ledger.cut() };
-        // The sender may have put a range on top of its own write after its cut had passed that.
-        let is_raised = |Patch { bits, item }: &Patch<'_>| {
-            item.expired.is_some_and(|top| item.changes.of(top.region()) > cut) && taken.contains(bits)
+        // So may a removal that has hidden them, in the region that has sent the value. A removal brings no ranges along.
+        let cut = if is_replaced && !state.version.is_removed() {
+            ledger.cut().max(self.senders_cut)
+        } else {
+            ledger.cut()
         };
+        let is_raised = |patch: &Patch<'_>| is_raised_after(&patch.item, cut) && taken.contains(&patch.bits);
         let is_due = |patch: &Patch<'_>| {
             is_visible(patch) && (time.max(top_of(&patch.item)) > cut || is_raised(patch))
         };

@@ -262,6 +262,14 @@ impl RegionLedger {
     pub(crate) fn lift_late_writes(&mut self, history: &History, resync: &Resync, me: Region) {
         let history = &self.with_exact_start(history, me);
         let is_late = |address: &Address<'_>, item: &Item| {
+            if matches!(address.part, Part::Item(Kind::Whole(_))) && item.version.is_removed() {
+                let last = time_of(item).max(item.made_at());
+                let is_lacked = |change: Stamp| {
+                    change.region() == me && resync.history.presence(history, change) != Presence::Present
+                };
+                // It keeps its version, and its new origin tells the others that it is no repetition.
+                return last <= resync.has_all && (is_lacked(item.made_at()) || is_lacked(time_of(item)));
+            }
             matches!(address.part, Part::Item(Kind::Collection(_)) | Part::Range(_))
                 && item.is_written
                 && item.version.stamp.region() == me
@@ -272,15 +280,20 @@ impl RegionLedger {
                 && resync.history.presence(history, item.made_at()) != Presence::Present
         };
         let late = self.all_records().filter(|(address, item)| is_late(address, item));
-        for (address, version) in
-            Vec::from_iter(late.map(|(own, item)| (OwnedAddress::new(own), item.version)))
-        {
+        let late = Vec::from_iter(late.map(|(own, item)| (OwnedAddress::new(own), item.version)));
+        let sent = resync.records.iter().take_while(|_| !late.is_empty());
+        let sent = BTreeMap::from_iter(sent.map(|(address, item)| (address, item.version)));
+        for (address, version) in late {
             if let Part::Range(_) = address.get().part {
-                self.write_range_again(address.get(), me);
+                // With a new stamp it would outlast a removal that has seen it.
+                if sent.get(&address) != Some(&version) {
+                    self.write_range_again(address.get(), me);
+                }
                 continue;
             }
-            let (version, stamp) =
-                (self.lifted_version(version, None, resync, me), self.progress.next_stamp(me, WallMs(0)));
+            let version =
+                if version.is_removed() { version } else { self.lifted_version(version, None, resync, me) };
+            let stamp = self.progress.next_stamp(me, WallMs(0));
             self.change(address.get(), |item| version.give_to(item, stamp));
         }
     }
@@ -560,11 +573,17 @@ impl Sieve<'_> {
     ) -> Option<bool> {
         let Address { part, name, .. } = address;
         let record = theirs.records.get(&(part, name)).copied();
+        // Of two removals of a string the lower may be the later one, and have taken more ranges.
+        let removes_more = item.is_removed_by_command()
+            && item.seen_ranges.is_some()
+            && item.counter.is_none()
+            && self.of(time_of(item)) == Presence::Missing;
         let is_new = !is_void
             && match self.of_version(item) {
                 // It may stand for increments alone, and would replace those of the sender (R30).
                 Presence::Missing if item.is_sum_without_writers() && !self.yields => return None,
                 Presence::Missing => true,
+                _ if removes_more => true,
                 Presence::Present => is_raised || self.is_revival_on_its_way(item, theirs),
                 Presence::Unknown if record.is_some_and(|theirs| theirs.version >= item.version) => false,
                 Presence::Unknown if theirs.shows(address, item) => false,
@@ -593,7 +612,7 @@ impl Sieve<'_> {
     ) -> Option<()> {
         let mut settled = item.clone();
         let (Some(counter), Part::Item(kind)) = (item.counter.take(), part) else { return Some(()) };
-        let mut new = Counter::default();
+        let mut new = Counter { floors: counter.floors.clone().filter(|_| is_new), ..Counter::default() };
         let (mut old, no_totals) = (Totals::default(), Totals::default());
         let their_totals =
             theirs.and_then(|item| item.counter.as_ref()).map_or(&no_totals, |theirs| &theirs.totals);

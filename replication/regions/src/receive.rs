@@ -86,7 +86,10 @@ impl RegionLedger {
         self.progress.observe(batch.newest());
         let mut news: SmallVec<[(Address<'_>, &Item); 8]> = SmallVec::new();
         for (address, item) in &batch.records {
-            if self.lacks(members.me, item) && !self.has_merged(batch.from, address.get(), item) {
+            if self.lacks(members.me, item)
+                && !self.has_merged(batch.from, address.get(), item)
+                && !self.has_had_removal(address.get(), item)
+            {
                 news.push((address.get(), item));
             }
         }
@@ -173,10 +176,15 @@ impl Merge<'_> {
         self.expiry_ms = expiry_before;
         let expiry = records.iter().find(|(address, _)| address.part == Part::Expiry).map(|(_, item)| *item);
         // A restored region needs its own time back to refuse an expiry.
+        let mut expired = Vec::new();
         if let Some(own) =
             expiry.filter(|own| own.changes.get(self.write.me).is_some() && self.write.ledger.is_pending())
         {
+            let had_time = self.has_set_time(key);
             self.merge_expiry(key, own, kind_before.is_some(), expiry_before);
+            if !had_time && self.has_set_time(key) {
+                expired = self.take_back_expiries(key, records);
+            }
         }
         let mut is_cleared = false;
         for (address, clear) in records {
@@ -188,9 +196,11 @@ impl Merge<'_> {
         let strings = self.patched_strings(key, records);
         // Items of the kind that the key has come first: they may be what removes it.
         let mut by_kind: BTreeMap<(bool, Kind), Vec<State<'_>>> = BTreeMap::new();
-        for (address, item) in records {
+        for (address, item) in
+            records.iter().copied().chain(expired.iter().map(|(own, item)| (own.get(), item)))
+        {
             if let Part::Item(kind) = address.part {
-                let merged = (*address, self.merged(*address, kind, item));
+                let merged = (address, self.merged(address, kind, item));
                 by_kind.entry((Some(kind) != kind_before, kind)).or_default().push(merged);
             }
         }
@@ -290,7 +300,7 @@ impl Merge<'_> {
         if self.undo_revival(&mut own, other) || self.renew_recall(address.key, kind, &mut own, other) {
             return own;
         }
-        if self.undo_lift(&mut own, other) {
+        if self.undo_lift(&mut own, other) || self.keep_new_counter(address.key, kind, &mut own, other) {
             return own;
         }
         let is_joined = match self.write.ledger.has_writers() {
@@ -306,9 +316,11 @@ impl Merge<'_> {
         self.revive_if_attached(address, kind, &mut own, other);
         let lacks_expired = own.version.is_after_expiry() && other.version.is_after_expiry();
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
-        own.merge(other);
+        let has_removed_more = other.is_removed_by_command() && other.has_seen_more_ranges_than(&own);
+        self.merge_removed_ranges(&mut own, other);
         own.expired = overtaken.or(own.expired);
-        if own.version.is_removed() && time_of(&own) > time && other.version != Version::default() {
+        let is_later = time_of(&own) > time && other.version != Version::default();
+        if own.version.is_removed() && (is_later || has_removed_more) {
             // Ranges may have made it anew since an earlier removal (R22).
             (own.value, own.is_written) = (None, false);
         }
@@ -365,7 +377,9 @@ impl Merge<'_> {
                 // A recall takes no increments.
                 own.version = version;
                 own.changes.set(self.write.me, self.write.stamp());
-            } else if self.takes_only_of_former_key(key, kind, own, removal) {
+            } else if self.takes_only_of_former_key(key, kind, own, removal)
+                || !has_run_out && self.is_counter_made_anew(key, kind, own, removal)
+            {
                 return;
             } else {
                 self.write_what_is_taken(kind, own, removal, version);

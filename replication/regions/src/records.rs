@@ -9,6 +9,7 @@ use crate::address::{Address, KEY_BITS, KeyFilter, OwnedAddress, Part};
 use crate::entry::{Entry, Expiry, State};
 use crate::index::Index;
 use crate::item::Item;
+use crate::region::ByRegion;
 use crate::{Kind, Stamp};
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -33,6 +34,8 @@ pub(crate) struct Records {
     logged: usize,
     ranges: usize,
     filled: usize,
+    /// The stamp of each region's last range, of any key. It goes with the index.
+    last_ranges: Option<Box<ByRegion<Stamp>>>,
     /// The last place that was given.
     end: u64,
     /// No entry has an earlier clock.
@@ -51,6 +54,9 @@ impl Records {
     }
     pub fn has_ranges(&self) -> bool {
         self.ranges > 0
+    }
+    pub fn last_ranges(&self) -> Option<&ByRegion<Stamp>> {
+        self.last_ranges.as_deref()
     }
     pub fn end(&self) -> u64 {
         self.end
@@ -221,6 +227,9 @@ impl Records {
             None => self.take_settled(&owned).unwrap_or_default(),
         };
         change(&mut item);
+        if let Part::Range(_) = address.part {
+            self.last_ranges.get_or_insert_default().raise(item.version.stamp.region(), item.version.stamp);
+        }
         match clock {
             Some(clock) => self.push(clock, hash, owned, State::new(address.part, item)),
             None => self.settle(owned, item),
@@ -379,7 +388,7 @@ impl Records {
             self.hashes.shrink_to(2 * self.log.len());
         }
         if self.log.len() <= SCANNED_MAX / 2 && self.ranges == 0 {
-            self.index = Index::default();
+            (self.index, self.last_ranges) = (Index::default(), None);
         }
     }
 }

@@ -151,7 +151,7 @@ impl Merge<'_> {
             Some(unsent) => self.is_made_since(key, known, unsent.at.time()),
             None => made_at > known && self.has_cleared_by_expiry(key, kind),
         };
-        is_made_since && takes_old()
+        is_made_since && takes_old() && !own.is_revived_counter()
     }
 
     fn has_cleared_by_expiry(&self, key: &[u8], kind: Kind) -> bool {
@@ -169,7 +169,7 @@ impl Merge<'_> {
             || own.expired < Some(self.key_made_at(key))
     }
 
-    fn key_made_at(&self, key: &[u8]) -> Stamp {
+    pub(crate) fn key_made_at(&self, key: &[u8]) -> Stamp {
         self.write.ledger.record(Address::expiry(key)).map(|expiry| expiry.key_made_at()).unwrap_or_default()
     }
 }

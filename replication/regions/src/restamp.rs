@@ -83,6 +83,11 @@ fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
         unsent.item = with_stamps(&unsent.item, renew);
     }
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
+    if let Some(seen) = &mut new.seen_ranges {
+        for (region, stamp) in seen.clone().iter() {
+            seen.set(region, renew(stamp));
+        }
+    }
     let mut renew_all = |totals: &mut Totals| {
         for (region, total) in totals.clone().iter() {
             totals.set(region, Total { first: renew(total.first), last: renew(total.last), ..total });
@@ -91,6 +96,9 @@ fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     if let Some(counter) = &mut new.counter {
         renew_all(&mut counter.totals);
         renew_all(&mut counter.seen);
+        if let Some(floors) = &mut counter.floors {
+            renew_all(floors);
+        }
     }
     new
 }

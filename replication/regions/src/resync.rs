@@ -231,7 +231,8 @@ impl RegionLedger {
         let news = resync
             .records
             .iter()
-            .filter(|(_, item)| item.changes.of(me) > history.cut || self.lacks(me, item));
+            .filter(|(_, item)| item.changes.of(me) > history.cut || self.lacks(me, item))
+            .filter(|(address, item)| !self.has_had_removal(address.get(), item));
         let mut records = Vec::from_iter(news.map(|(address, item)| (address.get(), item)));
         self.progress.observe(resync.clock);
         self.lift_late_writes(history, resync, me);
@@ -300,7 +301,9 @@ impl RegionLedger {
             self.change(address, |item| {
                 if item.version != Version::default() || item.counter.is_some() {
                     item.repeat(stamp);
-                    item.write_if_made_of_ranges(me);
+                    if item.may_be_late() {
+                        item.write_if_made_of_ranges(me);
+                    }
                 }
             });
         }

@@ -21,6 +21,10 @@ impl Version {
 }
 
 impl Item {
+    /// Such a counter has the value of the key that has expired, also where that key was made anew meanwhile.
+    pub(crate) fn is_revived_counter(&self) -> bool {
+        self.counter.is_some() && self.version.is_revived() && self.has_writers()
+    }
     pub(crate) fn is_removed_by_command(&self) -> bool {
         self.version.is_removed() && self.expired.is_none()
     }
@@ -55,13 +59,6 @@ impl Merge<'_> {
     pub(crate) fn join_rewritten(&mut self, key: &[u8], kind: Kind, own: &mut Item, other: &Item) -> bool {
         if own.version.max(other.version).turns == 0 {
             return false;
-        }
-        // A region that only stands in for this one, or has made the key anew, may lack the value below the increments.
-        let is_rival = own.version.reviver == Some(self.write.me)
-            && other.version > own.version
-            && other.version == Version { reviver: other.version.reviver, ..own.version };
-        if is_rival && !own.version.is_retimed() && own.counter.is_some() && self.has_set_time(key) {
-            self.keep_sum(key, kind, own, other);
         }
         // A key that this region has made after its own expiry says nothing of the key that another region revives.
         let is_same_key = || other.version > own.version || !self.is_of_former_key(key, other);

@@ -94,15 +94,15 @@ impl Item {
     fn same_value(&self, lower: &Item, context: Context<'_>) -> Option<Vec<u8>> {
         let expiries = [self, lower].into_iter().filter_map(|item| Some(item.unsent.as_ref()?.at.time()));
         let made_anew_ms = expiries.filter(|at| *at <= self.born.time()).max().map(|at| at.0);
-        let own = self.value_beside(lower, made_anew_ms, context);
-        let other = lower.value_beside(self, made_anew_ms, context);
+        let own = || self.value_beside(lower, made_anew_ms, context);
+        let other = || lower.value_beside(self, made_anew_ms, context);
         let cut = context.cut;
         match (self.would_lose_to(lower, cut), lower.would_lose_to(self, cut)) {
-            (true, false) => other,
-            (false, true) => own,
-            _ if self.is_unsure_of(lower, cut) => other,
-            _ if lower.is_unsure_of(self, cut) || lower.version != self.version => own,
-            _ => own.max(other),
+            (true, false) => other(),
+            (false, true) => own(),
+            _ if self.is_unsure_of(lower, cut) => other(),
+            _ if lower.is_unsure_of(self, cut) || lower.version != self.version => own(),
+            _ => own().max(other()),
         }
     }
 

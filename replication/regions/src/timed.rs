@@ -70,13 +70,18 @@ impl Write<'_> {
         self.ledger.change(address, |item| {
             let written = item.edited.filter(|_| item.version.is_retimed()).unwrap_or(item.version.stamp);
             item.edited = has_writers.then_some(written);
-            item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
             if !item.is_written
                 && (item.is_removed_by_expiry() || item.version == Version::default())
                 && has_writers
             {
                 item.born = if item.born == Stamp::default() { item.newest() } else { item.born };
             }
+            if item.floors().is_some() {
+                // Only a removal has floors, so the increments that they have spared go into the value.
+                item.value = item.as_seen_by(&Item::default()).shown(kind, values);
+                item.drop_floors();
+            }
+            item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
             // A counter that increments have made has no value of its own, so any other is later.
             let value_ms =
                 value_ms(item.version).filter(|_| item.is_written || item.born == Stamp::default());

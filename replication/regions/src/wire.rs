@@ -145,6 +145,8 @@ mod has {
     pub const EDITED: u8 = 1 << 0;
     pub const BORN: u8 = 1 << 1;
     pub const UNSENT: u8 = 1 << 2;
+    pub const FLOORS: u8 = 1 << 3;
+    pub const SEEN_RANGES: u8 = 1 << 4;
 }
 
 /// One number has a batch's region and writer. A release without writers knows no such region, and refuses the batch.
@@ -313,6 +315,8 @@ impl<'a> Out<'a> {
             (has::EDITED, item.edited.is_some()),
             (has::BORN, item.born != Stamp::default()),
             (has::UNSENT, item.unsent.is_some()),
+            (has::FLOORS, item.floors().is_some()),
+            (has::SEEN_RANGES, item.seen_ranges.is_some()),
         ]);
         let has_writers = item.origin != Stamp::default() || more != 0 || item.has_writers();
         let fields = [
@@ -357,6 +361,12 @@ impl<'a> Out<'a> {
                     self.stamp(key_time);
                 }
                 self.item(&unsent.item);
+            }
+            if let Some(floors) = item.floors() {
+                self.totals(floors, true);
+            }
+            if let Some(seen) = &item.seen_ranges {
+                self.stamps(seen);
             }
         }
     }
@@ -497,17 +507,23 @@ impl<'a> In<'a> {
         item.expired = has(has::EXPIRED).then(|| self.stamp()).transpose()?;
         if has(has::COUNTER) {
             let (totals, seen) = (self.totals(has(has::WRITERS))?, self.totals(has(has::WRITERS))?);
-            item.counter = Some(Box::new(Counter { totals, seen }));
+            item.counter = Some(Box::new(Counter { totals, seen, floors: None }));
         }
         if has(has::WRITERS) {
             item.origin = self.stamp()?;
             let more = self.number::<u8>()?;
-            require(more & !(has::EDITED | has::BORN | if may_have_unsent { has::UNSENT } else { 0 }) == 0)?;
+            let known = has::EDITED | has::BORN | has::FLOORS | has::SEEN_RANGES;
+            require(more & !(known | if may_have_unsent { has::UNSENT } else { 0 }) == 0)?;
             item.edited = (more & has::EDITED != 0).then(|| self.stamp()).transpose()?;
             if more & has::BORN != 0 {
                 item.born = self.stamp()?;
             }
             item.unsent = (more & has::UNSENT != 0).then(|| self.unsent()).transpose()?;
+            if more & has::FLOORS != 0 {
+                item.counter.as_mut().ok_or(Damaged)?.floors = Some(Box::new(self.totals(true)?));
+            }
+            item.seen_ranges =
+                (more & has::SEEN_RANGES != 0).then(|| self.stamps().map(Box::new)).transpose()?;
         }
         Ok(item)
     }

@@ -328,8 +328,9 @@ fn additions_around_an_expiry_count_once() {
 fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
     expect_none_wrong(
         seeds(3000).chain([
-            702_874, 706_028, 708_449, 711_207, 715_189, 723_045, 726_189, 730_521, 736_476, 751_924,
-            753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790, 1_513_931,
+            3321, 121_412, 702_874, 706_028, 708_449, 711_207, 715_189, 723_045, 726_189, 730_521, 736_476,
+            751_924, 753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790,
+            1_513_931,
         ]),
         |seed| add_around_expiry(seed, 2),
     );
@@ -362,6 +363,25 @@ fn a_key_that_is_made_after_a_time_has_passed_gets_neither_that_time_nor_what_ar
             assert_eq!(world.agreed().text("k"), expected, "{line}, and {from} sends first");
         }
     }
+}
+
+#[test]
+fn a_counter_that_is_made_anew_outlasts_the_expiry_in_a_region_with_an_old_time() {
+    let mut world = World::new(3);
+    world.use_writers(1);
+    run_lines(&mut world, 0, "INCRBY k 1; EXPIREAT k 50");
+    world.settle(true);
+    run_lines(&mut world, 0, "PERSIST k");
+    run_lines(&mut world, 1, "WAIT; INCRBY k 10");
+    world.flow(1, 0, RegionSet::default());
+    run_lines(&mut world, 0, "SET other a; EXPIREAT k 900");
+    world.send(0, 2, (0..3).map(region).collect(), 1);
+    world.deliver(0, 2, false);
+    assert_eq!(world.sites[&2].primary.maps.text("k"), "11 until 50");
+    world.expire(2);
+    world.flow(2, 1, RegionSet::default());
+    assert_eq!(world.sites[&1].primary.maps.text("k"), "10");
+    assert_eq!(text_at_rest(&mut world), "11 until 900");
 }
 
 #[test]
@@ -438,9 +458,52 @@ fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
     for seed in seeds(2000).chain([
         2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 700_167, 803_395,
         900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571, 1_524_937, 1_609_063, 1_609_191,
+        2_003_451,
     ]) {
         let command = ["SADD a U", "INCRBY a U", "RPUSH a U", "HINCRBY a f U"][seed as usize % 4];
         expect_all_while_kept_alive(seed, command, "EXPIREAT a", &[20, 60, 150]);
+    }
+}
+
+/// The same with short times and single batches, so that the key expires again and again in the other regions. They may set times too.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_counter_that_expires_again_and_again_in_other_regions() {
+    for seed in
+        seeds(2000).chain([19_705, 25_635, 30_336, 58_182, 58_971, 73_774, 110_367, 295_180, 3_001_435])
+    {
+        let (command, prolong) = [
+            ("INCRBY a U", "EXPIREAT a"),
+            ("HINCRBY a f U", "EXPIREAT a"),
+            ("HINCRBY a f U", "HEXPIREAT a f"),
+        ][seed as usize % 3];
+        let mut history = History::new(seed, Some(&[command]));
+        history.world = World::new(history.rng.pick(&[2, 3, 3, 4]));
+        history.world.use_writers(seed);
+        history.command(0);
+        history.world.settle(true);
+        let (time_ms, others_percent) = (history.rng.pick(&[60, 120]), history.rng.pick(&[0, 0, 30]));
+        let set_time =
+            |world: &mut World, at| world.run(at, &format!("{prolong} {}", world.now_ms + time_ms));
+        for _ in 0..history.rng.pick(&[20, 40, 80]) {
+            set_time(&mut history.world, 0);
+            history.world.now_ms += history.rng.pick(&[1, 10, 50]);
+            let (from, to) = history.rng.pick(&history.world.pairs());
+            let step = if history.rng.percent(30) {
+                let step = history.command(from);
+                if history.rng.percent(others_percent) {
+                    set_time(&mut history.world, from);
+                }
+                step
+            } else {
+                history.move_batches(from, to)
+            };
+            history.note(step);
+        }
+        set_time(&mut history.world, 0);
+        history.world.settle(true);
+        history.note("all has settled".into());
+        expect_all(&history, command);
     }
 }
 
@@ -451,18 +514,28 @@ fn additions_in_three_regions(seed: u64) -> History {
     history
 }
 
-fn expect_all_unless_stopped(mut history: History) {
+/// Returns whether a link has stopped.
+fn expect_all_unless_stopped(mut history: History) -> bool {
     history.world.settle(true);
     history.note("all has settled".into());
-    if history.world.resyncs().stopped.is_empty() {
+    let has_stopped = !history.world.resyncs().stopped.is_empty();
+    if !has_stopped {
         expect_all(&history, history.commands[0]);
     }
+    has_stopped
+}
+
+fn expect_few_stops(stops: usize) {
+    let histories = seeds(1000).count();
+    println!("{stops} of {histories} histories need an operator");
+    assert!(stops <= 2 + histories / 200, "{stops} of {histories}");
 }
 
 /// Region 0 alone writes and keeps the key alive. The others are cut off until it expires there, and one starts without data.
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_key_that_is_kept_alive_while_another_region_is_emptied() {
+    let mut stops = 0;
     for seed in seeds(1000).chain([14_410, 16_039, 1_903_624]) {
         let mut history = additions_in_three_regions(seed);
         for round in 0..8 {
@@ -488,14 +561,16 @@ fn nothing_is_lost_of_a_key_that_is_kept_alive_while_another_region_is_emptied()
             }
         }
         history.world.cut(RegionSet::default());
-        expect_all_unless_stopped(history);
+        stops += usize::from(expect_all_unless_stopped(history));
     }
+    expect_few_stops(stops);
 }
 
 /// The same while the emptied region is the only one that both others reach, and resyncs cross each other.
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region() {
+    let mut stops = 0;
     for seed in seeds(1000).chain([2453]) {
         let mut history = additions_in_three_regions(seed);
         let keep_alive = |history: &mut History| {
@@ -531,8 +606,9 @@ fn nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region() {
             }
             history.note(format!("{from} to {to}"));
         }
-        expect_all_unless_stopped(history);
+        stops += usize::from(expect_all_unless_stopped(history));
     }
+    expect_few_stops(stops);
 }
 
 #[test]

@@ -168,6 +168,24 @@ impl History {
         format!("all links but {slow:?} work, {forgetting:?} forget, and {summing:?} write sums")
     }
 
+    /// One link works for a moment. Its receiver may let keys expire before, and forget afterwards.
+    pub fn move_batches(&mut self, from: u8, to: u8) -> String {
+        if self.rng.percent(50) {
+            self.world.expire(to);
+        }
+        let (detours, bytes_max) = (self.detours(), self.rng.pick(&[1, 1000, 1000]));
+        match self.rng.below(4) {
+            0 => _ = self.world.send(from, to, detours, bytes_max),
+            1 => _ = self.world.deliver(from, to, false),
+            _ => _ = self.world.flow(from, to, detours),
+        }
+        if self.rng.percent(30) {
+            self.world.forget(to, usize::MAX);
+            self.world.write_sums(to, self.rng.pick(&[0, 100]));
+        }
+        format!("batches from {from} to {to} move")
+    }
+
     pub fn step(&mut self, commands_percent: usize, flows_percent: usize) {
         self.world.now_ms += self.rng.pick(&[0, 1, 5, 20]);
         let (from, to) = self.rng.pick(&self.world.pairs());
@@ -502,7 +520,7 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
-    for seed in seeds(3000).chain([3106, 6502, 6910, 8386, 8446, 8628, 909_620, 1_110_768]) {
+    for seed in seeds(3000).chain([3106, 6502, 6910, 8386, 8446, 8628, 909_620, 1_110_768, 3_001_306]) {
         let mut history = History::with_one_writer(seed);
         history.world.use_writers(seed);
         history.small = vec![1];

@@ -225,8 +225,7 @@ impl Story {
         self.history.note("all has settled".into());
         if self.is_judged {
             self.is_back = self.judge();
-            let is_counted = self.faults > Faults::Restarts || self.has_ranges();
-            assert!(!self.is_back || is_counted, "an addition that was removed is back");
+            assert!(!self.is_back || self.faults > Faults::Restarts, "an addition that was removed is back");
         }
     }
 
@@ -236,18 +235,6 @@ impl Story {
 
     fn has_ranges(&self) -> bool {
         self.history.commands.starts_with(JUDGED_RANGES)
-    }
-
-    /// Whether a range may outlast its DEL: a write is concurrent with that, or another DEL with the range (R22).
-    fn may_undo(&self, removal: usize, range: usize) -> bool {
-        let knew =
-            |one: usize, other: usize| has(self.commands[one].knew | self.commands[one].removed, other);
-        let are_concurrent =
-            |one: usize, other: usize| one != other && !knew(one, other) && !knew(other, one);
-        self.commands.iter().enumerate().any(|(number, command)| match command.adds {
-            true => are_concurrent(number, removal),
-            false => command.removed != 0 && are_concurrent(number, range),
-        })
     }
 
     /// Returns whether an addition is back that a command has removed.
@@ -285,10 +272,7 @@ impl Story {
         let is_counter = self.history.commands[0].contains("INCRBY");
         numbered().filter(|(number, _)| has(left, *number)).any(|remover| {
             let mut back = (0..COMMANDS_MAX).filter(|token| has(remover.1.removed & shown, *token));
-            back.any(|token| match has_ranges {
-                true => !self.may_undo(remover.0, token),
-                false => !is_counter || !was_confirmed(token, remover),
-            })
+            back.any(|token| !is_counter || !was_confirmed(token, remover))
         })
     }
 }
@@ -357,7 +341,10 @@ fn writers_agree_after_one_region_is_restored() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_after_copies_have_spoken() {
-    run_all(Faults::Copies, &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084, 1_103_649]);
+    run_all(
+        Faults::Copies,
+        &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084, 1_103_649, 3_003_141],
+    );
 }
 
 #[test]
@@ -411,9 +398,10 @@ fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_strings_with_ranges() {
-    for seed in seeds(2000)
-        .chain([3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781, 1_803_683])
-    {
+    for seed in seeds(2000).chain([
+        3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781, 1_803_683, 2_001_296,
+        3_021_428,
+    ]) {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
@@ -470,14 +458,9 @@ fn no_range_is_lost_when_another_region_is_restored() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn no_range_is_lost_around_a_removal() {
     let commands = [JUDGED_RANGES, JUDGED_RANGES, &["DEL a"]].concat();
-    let (seeds, mut back) = (seeds(2000), 0);
-    for seed in seeds.clone().chain([1_801_627]) {
-        let mut story = Story::new(seed, Faults::Restarts, Some(&commands));
-        story.run();
-        back += usize::from(story.is_back);
+    for seed in seeds(2000).chain([368, 2127, 2494, 6417, 1_801_627, 3_031_962]) {
+        Story::new(seed, Faults::Restarts, Some(&commands)).run();
     }
-    // After a restart a region writes such a string again, which may be concurrent with a DEL.
-    assert!(back <= 2 + seeds.count() / 2000, "{back}");
 }
 
 #[test]

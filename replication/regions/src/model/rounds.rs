@@ -168,6 +168,24 @@ fn a_range_that_arrives_after_its_removal_stays_removed() {
 }
 
 #[test]
+fn a_range_that_was_replaced_does_not_come_back_on_top_of_a_concurrent_removal() {
+    for (line, expected) in [("DEL k", "-"), ("SET k wxyz", "wxyz"), ("DEL k; SETRANGE k 0 Y", "Y")] {
+        let mut world = World::new(3);
+        world.use_writers(1);
+        run_lines(&mut world, 0, "SET k abcd");
+        world.settle(true);
+        run_lines(&mut world, 1, "SETRANGE k 1 X");
+        world.send(1, 2, RegionSet::default(), usize::MAX);
+        run_lines(&mut world, 1, line);
+        run_lines(&mut world, 2, "DEL k");
+        world.deliver(1, 2, false);
+        assert_eq!(world.sites[&2].primary.maps.text("k"), "\\x00X");
+        exchange(&mut world);
+        assert_eq!(world.agreed().text("k"), expected, "{line}");
+    }
+}
+
+#[test]
 fn an_increment_of_a_string_that_ranges_have_made_keeps_its_value_on_a_detour() {
     for has_writers in [true, false] {
         let mut world = World::new(3);

@@ -322,7 +322,7 @@ impl RegionLedger {
         if version > own.version {
             (own.version, own.is_written, own.expired) = (version, other.is_written, None);
             own.value.clone_from(&other.value);
-            if let Some(Counter { totals, seen }) = own.counter.as_deref_mut() {
+            if let Some(Counter { totals, seen, .. }) = own.counter.as_deref_mut() {
                 let made = if version.is_removed() { changed } else { other.version.stamp };
                 totals
                     .iter()
@@ -383,13 +383,13 @@ impl RegionLedger {
         let mut totals = Totals::default();
         // No stamp will do as its first: a lost total may have begun with the same, if the clock has gone back.
         totals.set(me, Total { first: Stamp::default(), sum, ..total });
-        item.counter = Some(Box::new(Counter { totals, seen: Totals::default() }));
+        item.counter = Some(Box::new(Counter { totals, ..Counter::default() }));
     }
 }
 
 /// What a region has added in `other`, and `own` lacks.
 fn new_increments(other: &Item, own: &Item, region: Region) -> Option<Amount> {
-    let Counter { totals, seen } = other.counter.as_deref()?;
+    let Counter { totals, seen, .. } = other.counter.as_deref()?;
     let known = own.counter.as_ref().and_then(|counter| counter.totals.get(region));
     added_since(totals.get(region)?, [seen.get(region), known])
 }
