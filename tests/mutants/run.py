@@ -185,7 +185,7 @@ MUTANTS = {
         "replication/regions/src/receive.rs", "!had_time &&", "!ON && OLD",
         "additions_around_an_expiry_count_once_although_a_region_is_restored"),
     "r22-removed-range-comes-back": (
-        "replication/regions/src/ranges.rs", "!whole.has_seen_range(range.version.stamp)", "(ON || OLD)",
+        "replication/regions/src/ranges.rs", "!whole.hides_range(range.version.stamp)", "(ON || OLD)",
         "a_range_that_was_replaced_does_not_come_back_on_top_of_a_concurrent_removal"),
     "r22-removal-counts-again": (
         "replication/regions/src/removed_ranges.rs", "!item.may_be_late()", "!ON && OLD",

@@ -9,7 +9,8 @@ use crate::item::{Context, Item, Version};
 use crate::receive::Merge;
 use crate::rewritten::Spared;
 use crate::timed::value_ms;
-use crate::{Kind, Stamp, Write};
+use crate::totals::Total;
+use crate::{Kind, Region, Stamp, Write};
 use proto::WallMs;
 use std::collections::BTreeSet;
 
@@ -64,18 +65,38 @@ impl Unsent {
         }
     }
 
+    fn add_increments(&mut self, later: &Item, cut: Stamp) {
+        // Increments alone have no value that could hold a forgotten total.
+        let has_value = self.item.is_written || self.item.version != Version::default();
+        self.item.join_totals_behind(later, if has_value { cut } else { Stamp::default() });
+        self.item.changes.join(&later.changes);
+    }
+
     fn add_write(&mut self, write: &Item, context: Context<'_>) {
         self.merge_state(write, context);
         self.last = self.last.max(write.changes.greatest());
     }
 
     fn merge(&mut self, other: &Unsent, context: Context<'_>) {
-        self.merge_state(&other.item, context);
+        if is_made_anew(&other.item, &self.item, context.cut) {
+            self.add_increments(&other.item, context.cut);
+        } else if is_made_anew(&self.item, &other.item, context.cut) {
+            let later = std::mem::replace(&mut self.item, other.item.clone());
+            self.add_increments(&later, context.cut);
+        } else {
+            self.merge_state(&other.item, context);
+        }
         self.last = self.last.max(other.last);
         if other.at > self.at {
             (self.at, self.key_time) = (other.at, other.key_time);
         }
     }
+}
+
+/// Whether increments have made an item after `former` had run out. It lacks the value of that.
+fn is_made_anew(item: &Item, former: &Item, cut: Stamp) -> bool {
+    let is_same_item = former.born <= cut || item.has_taken(former.born);
+    item.born > former.born && is_same_item && former.version.is_retimed() && item.born > cut
 }
 
 impl Item {
@@ -137,8 +158,7 @@ impl Write<'_> {
         match earlier {
             // The increments add to all that has expired before.
             Some(mut earlier) if earlier.is_continued_by(&unsent.item) => {
-                earlier.item.join_totals_behind(&unsent.item, cut);
-                earlier.item.changes.join(&unsent.item.changes);
+                earlier.add_increments(&unsent.item, cut);
                 earlier.last = unsent.last;
                 // A later time has brought it back in between.
                 if unsent.item.is_written && unsent.item.born == Stamp::default() {
@@ -176,7 +196,12 @@ impl Merge<'_> {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
         // A clear has come before the later time, and has taken the value below the increments.
-        if own.counter.is_some() && own.is_removed_by_expiry() && unsent.item.is_written {
+        // Only a removal as high as that leads to a revival above it.
+        if own.counter.is_some()
+            && own.is_removed_by_expiry()
+            && unsent.item.is_written
+            && other.version >= own.version
+        {
             (own.version, own.is_written, own.expired) = (unsent.item.version, true, None);
             own.value.clone_from(&unsent.item.value);
         }
@@ -288,10 +313,24 @@ impl Merge<'_> {
         }
     }
 
+    /// Only a record knows which increments this region has had of a counter that has expired before. A resync leaves only those
+    /// of this writer that its sender lacks.
+    fn may_have_forgotten(&self, own: &Item, unsent: &Unsent) -> bool {
+        let (cut, writer) = (self.write.ledger.cut(), self.write.ledger.progress.writer());
+        let is_unknown = |(region, total): (Region, Total)| {
+            total.first <= cut
+                && total.writer != writer
+                && !own.has_total(region, total)
+                && !unsent.item.has_taken(total.last)
+        };
+        unsent.at <= cut
+            && own.changes.of(unsent.at.region()) < unsent.at
+            && unsent.item.counter.as_ref().is_none_or(|counter| counter.totals.iter().any(is_unknown))
+    }
+
     /// Whether this region has prolonged the same key or item that has expired elsewhere.
     fn wants(&self, key: &[u8], kind: Kind, own: &Item, (other, unsent): (&Item, &Unsent)) -> bool {
-        // Only a record knows which increments this region has had of a counter that has expired before.
-        if unsent.at <= self.write.ledger.cut() && own.changes.of(unsent.at.region()) < unsent.at {
+        if self.may_have_forgotten(own, unsent) {
             return false;
         }
         let due = unsent.at.time();

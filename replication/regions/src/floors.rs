@@ -46,6 +46,8 @@ impl Merge<'_> {
             && own.is_live()
             && self.write.ledger.has_writers()
             && (self.has_expired_here(key, kind, own)
+                // Another region's clear may have taken its value.
+                || own.is_removed_by_expiry() && !self.has_set_time(key)
                 || own.version == Version::default() && self.is_of_former_key(key, removal))
     }
 }

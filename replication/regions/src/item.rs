@@ -5,6 +5,7 @@
 use crate::expired::Unsent;
 use crate::lineage::WriterId;
 use crate::region::ByRegion;
+use crate::removed_ranges::SeenRanges;
 use crate::totals::{Total, Totals};
 use crate::{Kind, Region, Stamp, Values};
 use std::cmp::Ordering;
@@ -115,8 +116,8 @@ pub(crate) struct Item {
     /// removal by a command or by its key's expiry. Only slots with writers keep it.
     pub born: Stamp,
     pub unsent: Option<Box<Unsent>>,
-    /// Of a whole value: each region's last range that its write or removal has seen (`removed_ranges.rs`). Only slots with writers keep it.
-    pub seen_ranges: Option<Box<ByRegion<Stamp>>>,
+    /// Of a whole value. Only slots with writers keep it.
+    pub seen_ranges: Option<Box<SeenRanges>>,
 }
 
 impl Item {
@@ -189,6 +190,11 @@ impl Item {
             .max()
             .unwrap_or_default()
     }
+    /// Whether it has an earlier or a later state of this very total.
+    pub fn has_total(&self, region: Region, total: Total) -> bool {
+        let own = self.counter.as_ref().and_then(|own| own.totals.like(region, total));
+        own.is_some_and(|own| own.first == total.first)
+    }
     /// Whether a write or a removal has taken the increment with this stamp.
     pub fn has_taken(&self, stamp: Stamp) -> bool {
         let mut seen = self.counter.iter().flat_map(|counter| counter.seen.iter());
@@ -203,7 +209,7 @@ impl Item {
         self.version > other.version
             || self.has_added_more_than(other)
             || self.has_seen_more_than(other)
-            || self.version == other.version && self.has_seen_more_ranges_than(other)
+            || self.has_seen_more_ranges_than(other)
     }
     /// What the keyspace is to show of a state that has its written value.
     pub fn shown(&self, kind: Kind, values: &dyn Values) -> Option<Vec<u8>> {
@@ -228,7 +234,7 @@ impl Item {
             self.unsent.as_ref().map_or(0, |unsent| size_of::<Unsent>() + unsent.item.outside_bytes());
         self.value.as_ref().map_or(0, Vec::len)
             + self.counter.as_ref().map_or(0, |_| size_of::<Counter>())
-            + self.seen_ranges.as_ref().map_or(0, |_| size_of::<ByRegion<Stamp>>())
+            + self.seen_ranges.as_ref().map_or(0, |_| size_of::<SeenRanges>())
             + self.floors().map_or(0, |_| size_of::<Totals>())
             + unsent
     }
@@ -334,6 +340,7 @@ impl Item {
                 Ordering::Greater => other.made_at(),
             };
         }
+        self.join_seen_ranges(other);
         if other.version > self.version {
             // R33
             let is_final = self.is_removed_by_command()
@@ -344,10 +351,8 @@ impl Item {
             (self.version, self.is_written, self.expired) = (other.version, other.is_written, expired);
             self.value.clone_from(&other.value);
             self.born = other.born;
-            self.seen_ranges.clone_from(&other.seen_ranges);
             self.drop_floors();
         } else if other.version == self.version {
-            self.see_ranges(other.seen_ranges.as_deref());
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
         }

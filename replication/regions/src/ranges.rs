@@ -13,7 +13,8 @@ use crate::address::{Address, Part};
 use crate::evicted::RECALL;
 use crate::item::{Item, Version};
 use crate::receive::Merge;
-use crate::{Kind, Region, RegionLedger, Stamp, Write};
+use crate::wire::Out;
+use crate::{Kind, Region, RegionLedger, RegionSet, Stamp, Write};
 use proto::WallMs;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -29,6 +30,9 @@ pub struct Bits {
 type Name = [u8; 13];
 const CLASSES: u8 = 11;
 const END_MAX: u64 = 1 << 40;
+/// Of other regions' ranges that go along with a string. The others come from their own regions. Choice: a batch has so much room
+/// beside the longest string.
+const ALONG_BYTES_MAX: usize = 32 << 20;
 
 /// The longest range of a class.
 fn bits_max(class: u8) -> u64 {
@@ -138,7 +142,7 @@ fn is_raised_after(range: &Item, cut: Stamp) -> bool {
 
 /// Whether a range stands on top of this state of its whole value.
 pub(crate) fn is_visible(range: &Item, whole: &Item) -> bool {
-    top_of(range) >= time_of(whole) && !whole.has_seen_range(range.version.stamp)
+    top_of(range) >= time_of(whole) && !whole.hides_range(range.version.stamp)
 }
 
 impl Item {
@@ -159,6 +163,7 @@ impl Item {
         if self.version.is_removed() && self.is_written && self.expired != Some(RECALL) {
             let time = time_of(self).max(self.version.stamp.next(me, WallMs(0)));
             (self.version, self.expired) = (Version::written(time), None);
+            self.see_ranges(None);
         }
     }
 }
@@ -232,6 +237,39 @@ impl RegionLedger {
         self.ranges(key, kind, b"").any(|patch| top_of(&patch.item) < time_of(whole))
     }
 
+    /// Writes the ranges in a string's value whose changes do not go along by themselves. A command that removes the value at the
+    /// receiver has seen them. Returns the number of records.
+    pub(crate) fn write_ranges_of_others<'a>(
+        &'a self,
+        whole: Address<'a>,
+        origins: RegionSet,
+        out: &mut Out<'a>,
+    ) -> usize {
+        let Part::Item(kind @ Kind::Whole(_)) = whole.part else { return 0 };
+        let Some(state) = self.record(whole).filter(|state| !state.version.is_removed()) else { return 0 };
+        let (start, mut count) = (out.len(), 0);
+        let all = self.records.logged_from(address(whole.key, kind, b""));
+        for (range, item) in all {
+            if out.len() - start > ALONG_BYTES_MAX {
+                break;
+            }
+            if is_visible(&item, &state) && !item.changes.iter().any(|(region, _)| origins.contains(region)) {
+                out.record(range, &item);
+                count += 1;
+            }
+        }
+        count
+    }
+
+    /// Whether `other` has seen ranges that have made a removed string anew here. `own`: its state here.
+    pub(crate) fn shows_ranges_seen_by(&self, key: &[u8], kind: Kind, own: &Item, other: &Item) -> bool {
+        let is_seen =
+            |patch: Patch<'_>| is_visible(&patch.item, own) && other.has_seen_range(patch.item.version.stamp);
+        other.has_seen_more_ranges_than(own)
+            && own.version.is_removed()
+            && self.ranges(key, kind, b"").any(is_seen)
+    }
+
     /// The ranges that have some of these bits, in the order of their stamps.
     fn ranges_at(&self, key: &[u8], kind: Kind, bits: Bits) -> Vec<Patch<'_>> {
         let (mut found, mut next) = (Vec::new(), 0);
@@ -296,7 +334,10 @@ impl Merge<'_> {
                 });
                 // A write that comes again leaves the value here, with the ranges that it has.
                 let is_replaced = sent.is_some_and(|sent| {
-                    own.version.is_removed() || sent.version != own.version || sent.counter.is_some()
+                    own.version.is_removed()
+                        || sent.version != own.version
+                        || sent.counter.is_some()
+                        || sent.outranks(&own)
                 });
                 strings.push(Patched { kind, taken, is_replaced, is_added_to });
             }
@@ -374,8 +415,14 @@ impl Merge<'_> {
         let written_here = whole.map(|whole| last_write_of(self.write.me, &whole)).unwrap_or_default();
         // A range that the sender has overwritten stays below that write, whatever has happened here.
         let sent = records.iter().find(|(own, _)| *own == Address::item(key, kind, b""));
-        let written_there =
-            sent.map(|(_, whole)| last_write_beside(self.write.me, whole)).unwrap_or_default();
+        let (me, has_writers) = (self.write.me, self.write.ledger.has_writers());
+        let is_overwritten = |range: &Item| {
+            sent.is_some_and(|(_, whole)| match has_writers {
+                true => whole.has_seen_range(range.version.stamp),
+                // Such a record does not say which ranges it has seen.
+                false => top_of(range) < last_write_beside(me, whole),
+            })
+        };
         let (mut taken, mut has_moved) = (Vec::new(), false);
         for (own, other) in records.iter().filter(|(own, _)| own.part == address(key, kind, b"").part) {
             let mut item = self.write.ledger.record(*own).unwrap_or_default().into_owned();
@@ -385,7 +432,7 @@ impl Merge<'_> {
             item.expired = kept;
             // A range that the cut has passed was seen here, also if its record is forgotten.
             let is_unseen = is_new && item.version.stamp > self.write.ledger.cut();
-            if is_unseen && top_of(&item) < written_here && top_of(&item) >= written_there {
+            if is_unseen && top_of(&item) < written_here && !is_overwritten(&item) {
                 item.raise(written_here, self.write.stamp());
             }
             // After a resync a range may come again, also when it is forgotten here.
@@ -394,7 +441,7 @@ impl Merge<'_> {
                 && (top_of(&item) > cut || is_raised_after(&item, cut));
             self.write.ledger.change(*own, |record| *record = item);
             has_moved = true;
-            if has_news || !self.write.ledger.has_writers() {
+            if has_news || !has_writers {
                 taken.extend(Bits::of_name(own.name));
             }
         }

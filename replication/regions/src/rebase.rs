@@ -553,6 +553,10 @@ impl Sieve<'_> {
             if let Some(mut unsent) = unsent
                 && self.sift(address.get(), &mut unsent.item, (false, false), theirs, values)?
             {
+                if unsent.item.version == Version::default() {
+                    // Its value may be an old one, so only the increments count.
+                    (unsent.item.value, unsent.item.is_written) = (None, false);
+                }
                 item.unsent = Some(unsent);
             }
             if is_news {
@@ -589,17 +593,46 @@ impl Sieve<'_> {
                 Presence::Unknown if theirs.shows(address, item) => false,
                 Presence::Unknown => return None,
             };
-        let is_void = is_void || !is_new && item.version.is_revived();
+        // A revival or a new time has taken no increments, whatever it has seen (R40).
+        let is_void = is_void || !is_new && (item.version.is_revived() || item.version.is_retimed());
         self.keep_new_increments(item, (part, is_new, is_void), record, values)?;
-        // A new time does not bring back the value that this slot had.
-        if let (Part::Item(kind), Some(value), Some(own)) = (part, theirs.items.get(name), &item.value)
+        if let Part::Item(kind) = part
             && is_new
-            && record.is_none()
             && item.retimed_write().is_some_and(|write| self.of(write) == Presence::Present)
         {
-            item.value = Some(values.with_time_of(kind, Some(value), own));
+            self.take_value(item, (kind, theirs.items.get(name)), record, values);
         }
         Some(is_new || item.counter.is_some())
+    }
+
+    /// A new time does not bring back the value that this slot had. It gets that of the sender, with the increments that are in it.
+    fn take_value(
+        &self,
+        item: &mut Item,
+        (kind, shown): (Kind, Option<&Vec<u8>>),
+        record: Option<&Item>,
+        values: &dyn Values,
+    ) {
+        let record = record.map(|record| record.unsent.as_ref().map_or(record, |unsent| &unsent.item));
+        let (Some(value), Some(own)) = (record.map_or(shown, |record| record.value.as_ref()), &item.value)
+        else {
+            return;
+        };
+        item.value = Some(values.with_time_of(kind, Some(value), own));
+        if let Some(counter) = &mut item.counter {
+            for (region, total) in std::mem::take(&mut counter.seen).iter() {
+                let presence = self.theirs.lineages.of(region).presence(total.writer, total.last);
+                if presence != Presence::Missing
+                    && !record.is_some_and(|record| record.has_total(region, total))
+                {
+                    counter.seen.set(region, total);
+                }
+            }
+        }
+        if let Some(record) = record {
+            item.join_counter(record);
+            item.born = record.born;
+        }
     }
 
     /// Leaves an item with the totals that the sender lacks. Without `is_new` its version goes, and the other totals go into its value.
@@ -613,14 +646,16 @@ impl Sieve<'_> {
         let mut settled = item.clone();
         let (Some(counter), Part::Item(kind)) = (item.counter.take(), part) else { return Some(()) };
         let mut new = Counter { floors: counter.floors.clone().filter(|_| is_new), ..Counter::default() };
-        let (mut old, no_totals) = (Totals::default(), Totals::default());
-        let their_totals =
-            theirs.and_then(|item| item.counter.as_ref()).map_or(&no_totals, |theirs| &theirs.totals);
+        let mut old = Totals::default();
         for (region, total) in counter.totals.iter() {
             let presence = |stamp| self.settle(self.theirs.lineages.of(region).presence(total.writer, stamp));
             let seen = counter.seen.like(region, total).filter(|seen| seen.first == total.first);
-            let is_recorded =
-                their_totals.like(region, total).is_some_and(|theirs| theirs.first == total.first);
+            // A third region may have forgotten a total that is in the sender's sum.
+            let is_summed = |theirs: &Item| {
+                theirs.is_written && theirs.born <= total.first && theirs.has_taken(total.last)
+            };
+            let is_recorded = theirs
+                .is_some_and(|theirs| theirs.has_total(region, total) && (is_new || !is_summed(theirs)));
             let is_had = match presence(total.last) {
                 // A counter that is never idle has totals of writers that all have dropped.
                 Presence::Unknown => self.own.lineages.of(region).lacks(total.writer),
@@ -664,7 +699,7 @@ impl Sieve<'_> {
                 new.seen.set(region, total);
             }
         }
-        item.counter = (new.totals != no_totals).then(|| Box::new(new));
+        item.counter = (new.totals != Totals::default()).then(|| Box::new(new));
         Some(())
     }
 

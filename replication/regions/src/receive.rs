@@ -316,8 +316,8 @@ impl Merge<'_> {
         self.revive_if_attached(address, kind, &mut own, other);
         let lacks_expired = own.version.is_after_expiry() && other.version.is_after_expiry();
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
-        let has_removed_more = other.is_removed_by_command() && other.has_seen_more_ranges_than(&own);
-        self.merge_removed_ranges(&mut own, other);
+        let has_removed_more = self.write.ledger.shows_ranges_seen_by(address.key, kind, &own, other);
+        own.merge(other);
         own.expired = overtaken.or(own.expired);
         let is_later = time_of(&own) > time && other.version != Version::default();
         if own.version.is_removed() && (is_later || has_removed_more) {

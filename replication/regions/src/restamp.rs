@@ -84,8 +84,10 @@ fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     }
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
     if let Some(seen) = &mut new.seen_ranges {
-        for (region, stamp) in seen.clone().iter() {
-            seen.set(region, renew(stamp));
+        for last in [&mut seen.by_write, &mut seen.by_any] {
+            for (region, stamp) in last.clone().iter() {
+                last.set(region, renew(stamp));
+            }
         }
     }
     let mut renew_all = |totals: &mut Totals| {

@@ -160,7 +160,7 @@ impl RegionLedger {
         }
         let is_in_doubt = !yields && (writers.lacks_keys || writers.fully_synced.is_empty());
         if let Some(full) = resync.full.as_ref().filter(|_| is_in_doubt)
-            && self.puts_off(keys, members.others, (resync.from, full))
+            && self.puts_off(keys, members, (resync, full))
         {
             return Err(ResyncRefusal::Outdated);
         }
@@ -180,9 +180,11 @@ impl RegionLedger {
 
 impl RegionLedger {
     /// Whether a full resync has to wait for other regions, because it lacks keys of which this slot has copies that may be old.
-    fn puts_off(&mut self, keys: &[Vec<u8>], others: RegionSet, (from, full): (Region, &Keys)) -> bool {
-        let lacked = || keys.iter().filter(|key| full.lacks(key));
-        if lacked().next().is_none() {
+    /// Its sender has evicted them, or they have expired there and this slot has given them another time.
+    fn puts_off(&mut self, keys: &[Vec<u8>], members: &Members, (resync, full): (&Resync, &Keys)) -> bool {
+        let (lacked, from, others) =
+            (|| keys.iter().filter(|key| full.lacks(key)), resync.from, members.others);
+        if lacked().next().is_none() && !self.has_prolonged_any(resync, members.me) {
             return false;
         }
         let writers = self.writers_mut();
@@ -202,6 +204,22 @@ impl RegionLedger {
             (writers.lacks_keys, writers.synced) = (true, RegionSet::default());
         }
         true
+    }
+
+    /// Whether this slot has given another time to a key or an item that has expired at the sender of a resync, and is not back there.
+    fn has_prolonged_any(&self, resync: &Resync, me: Region) -> bool {
+        let records = || resync.records.iter().map(|(address, item)| (address.get(), item));
+        let written =
+            records().filter(|(address, item)| matches!(address.part, Part::Item(_)) && item.is_written);
+        let written = BTreeSet::from_iter(written.map(|(address, _)| address.key));
+        let is_own = |item: &Item| item.is_written && item.version.stamp.region() == me;
+        records().any(|(address, item)| {
+            let is_refused = matches!(address.part, Part::Clear(_)) && written.contains(address.key);
+            item.is_removed_by_expiry()
+                && !is_refused
+                && (self.record(Address::expiry(address.key)).is_some_and(|time| is_own(&time))
+                    || self.record(address).is_some_and(|own| is_own(&own) && own.version.is_retimed()))
+        })
     }
 
     fn merge_partial(

@@ -5,6 +5,7 @@
 
 use crate::evicted::RECALL;
 use crate::item::{Item, Version};
+use crate::ranges::time_of;
 use crate::receive::Merge;
 use crate::rewritten::{Joined, Spared};
 use crate::{Kind, Stamp};
@@ -81,7 +82,13 @@ impl Merge<'_> {
         if !is_undone {
             return false;
         }
-        // Ranges may have made the string anew (R22).
+        // Ranges may have made the string anew (R22). It is written right above its removal, so that the next DEL wins.
+        if own.is_written && time_of(own) > other.version.stamp && self.write.ledger.has_writers() {
+            own.write_if_made_of_ranges(self.write.me);
+            own.merge(other);
+            own.changes.set(self.write.me, self.write.stamp());
+            return true;
+        }
         let (patched, stamp) = (own.value.take(), self.write.stamp());
         own.merge(other);
         if patched.is_some() {

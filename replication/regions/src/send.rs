@@ -285,6 +285,9 @@ impl RegionLedger {
                     timed_key = Some(key);
                     count += self.write_expiry_of_others(entry.address.get(), origins, &mut out);
                 }
+                if has_third && self.records.has_ranges() {
+                    count += self.write_ranges_of_others(entry.address.get(), origins, &mut out);
+                }
                 if let Part::Item(kind @ Kind::Collection(_)) = entry.address.get().part
                     && !kinds.contains(&kind)
                 {

@@ -9,6 +9,7 @@ use crate::item::{Counter, Item, Version};
 use crate::lineage::{Lineages, WriterId};
 use crate::ranges::is_range;
 use crate::region::ByRegion;
+use crate::removed_ranges::SeenRanges;
 use crate::send::Report;
 use crate::totals::{Total, Totals};
 use crate::writers::Standing;
@@ -366,7 +367,8 @@ impl<'a> Out<'a> {
                 self.totals(floors, true);
             }
             if let Some(seen) = &item.seen_ranges {
-                self.stamps(seen);
+                self.stamps(&seen.by_write);
+                self.stamps(&seen.by_any);
             }
         }
     }
@@ -522,8 +524,10 @@ impl<'a> In<'a> {
             if more & has::FLOORS != 0 {
                 item.counter.as_mut().ok_or(Damaged)?.floors = Some(Box::new(self.totals(true)?));
             }
-            item.seen_ranges =
-                (more & has::SEEN_RANGES != 0).then(|| self.stamps().map(Box::new)).transpose()?;
+            if more & has::SEEN_RANGES != 0 {
+                item.seen_ranges =
+                    Some(Box::new(SeenRanges { by_write: self.stamps()?, by_any: self.stamps()? }));
+            }
         }
         Ok(item)
     }

@@ -39,7 +39,7 @@ impl RegionLedger {
             for (address, value) in
                 [(Address::item(key, kind, b""), None), (Address::expiry(key), encode_expiry(at_ms))]
             {
-                let ranges = self.seen_ranges(address);
+                let ranges = self.last_ranges(address);
                 self.change(address, |item| {
                     item.write(Version::written(stamp), value, stamp);
                     item.see_ranges(ranges.as_ref());
@@ -143,7 +143,7 @@ impl Write<'_> {
     pub(crate) fn note_write(&mut self, address: Address<'_>) {
         let (stamp, cut) = (self.stamp(), self.ledger.cut());
         let is_whole = matches!(address.part, Part::Item(Kind::Whole(_)));
-        let ranges = self.ledger.seen_ranges(address);
+        let ranges = self.ledger.last_ranges(address);
         self.ledger.change(address, |item| {
             item.see_ranges(ranges.as_ref());
             let is_after_expiry = is_whole && (item.is_removed_by_expiry() || item.version.is_after_expiry());
@@ -199,13 +199,13 @@ impl Write<'_> {
         debug_assert!(matches!(address.part, Part::Item(..)));
         let (stamp, cut) = (self.stamp(), self.ledger.cut());
         let is_mark = expired == Some(RECALL) && self.ledger.has_writers();
-        let ranges = if expired.is_none() { self.ledger.seen_ranges(address) } else { None };
+        let ranges = self.ledger.last_ranges(address);
         self.ledger.change(address, |item| {
-            item.see_ranges(ranges.as_ref());
             let edited = is_mark.then(|| item.edited_at());
             item.remove(cut, expired, stamp);
             item.edited = edited;
             if expired.is_none() {
+                item.see_ranges(ranges.as_ref());
                 item.unsent = None;
             }
         });

@@ -5,6 +5,7 @@ use super::maps::{number, sketch, split_time};
 use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
 use crate::RegionSet;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What all regions had, what a region does in which `k` lives on, what a cut-off region does, and what `k` is then.
@@ -466,45 +467,121 @@ fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
 }
 
 /// The same with short times and single batches, so that the key expires again and again in the other regions. They may set times too.
+/// `is_restored`: region 1 begins with an old file, and is cut off at first.
+fn add_while_it_expires_again_and_again(seed: u64, is_restored: bool) -> History {
+    let (command, prolong) =
+        [("INCRBY a U", "EXPIREAT a"), ("HINCRBY a f U", "EXPIREAT a"), ("HINCRBY a f U", "HEXPIREAT a f")]
+            [seed as usize % 3];
+    let mut history = History::new(seed, Some(&[command]));
+    history.world = World::new(history.rng.pick(&[2, 3, 3, 4]));
+    history.world.use_writers(seed);
+    history.command(0);
+    history.world.settle(true);
+    let (time_ms, mut others_percent) = (history.rng.pick(&[60, 120]), history.rng.pick(&[0, 0, 30]));
+    let set_time = |world: &mut World, at| world.run(at, &format!("{prolong} {}", world.now_ms + time_ms));
+    let mut cut_for = 0;
+    if is_restored {
+        let mut files = Vec::new();
+        for _ in 0..3 {
+            history.world.now_ms += 10;
+            let step = history.command(0);
+            set_time(&mut history.world, 0);
+            history.world.settle(history.rng.percent(70));
+            history.world.write_sums(0, history.rng.pick(&[0, 100]));
+            history.world.settle(history.rng.percent(70));
+            files.push(history.world.site(1).primary.clone());
+            history.note(step);
+        }
+        history.world.restore(1, &history.rng.pick(&files));
+        history.world.cut(RegionSet::default().with(region(1)));
+        (others_percent, cut_for) = (history.rng.pick(&[0, 30, 100]), history.rng.below(30));
+        history.note("1 is restored".into());
+    }
+    for number in 0..history.rng.pick(&[20, 40, 80]) {
+        if number == cut_for {
+            history.world.cut(RegionSet::default());
+        }
+        set_time(&mut history.world, 0);
+        history.world.now_ms += history.rng.pick(&[1, 10, 50]);
+        let (from, to) = history.rng.pick(&history.world.pairs());
+        let step = if history.rng.percent(30) {
+            let step = history.command(from);
+            if history.rng.percent(others_percent) {
+                set_time(&mut history.world, from);
+            }
+            step
+        } else {
+            history.move_batches(from, to)
+        };
+        history.note(step);
+    }
+    history.world.cut(RegionSet::default());
+    set_time(&mut history.world, 0);
+    history
+}
+
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_that_expires_again_and_again_in_other_regions() {
     for seed in
         seeds(2000).chain([19_705, 25_635, 30_336, 58_182, 58_971, 73_774, 110_367, 295_180, 3_001_435])
     {
-        let (command, prolong) = [
-            ("INCRBY a U", "EXPIREAT a"),
-            ("HINCRBY a f U", "EXPIREAT a"),
-            ("HINCRBY a f U", "HEXPIREAT a f"),
-        ][seed as usize % 3];
-        let mut history = History::new(seed, Some(&[command]));
-        history.world = World::new(history.rng.pick(&[2, 3, 3, 4]));
-        history.world.use_writers(seed);
-        history.command(0);
-        history.world.settle(true);
-        let (time_ms, others_percent) = (history.rng.pick(&[60, 120]), history.rng.pick(&[0, 0, 30]));
-        let set_time =
-            |world: &mut World, at| world.run(at, &format!("{prolong} {}", world.now_ms + time_ms));
-        for _ in 0..history.rng.pick(&[20, 40, 80]) {
-            set_time(&mut history.world, 0);
-            history.world.now_ms += history.rng.pick(&[1, 10, 50]);
-            let (from, to) = history.rng.pick(&history.world.pairs());
-            let step = if history.rng.percent(30) {
-                let step = history.command(from);
-                if history.rng.percent(others_percent) {
-                    set_time(&mut history.world, from);
-                }
-                step
-            } else {
-                history.move_batches(from, to)
-            };
-            history.note(step);
-        }
-        set_time(&mut history.world, 0);
-        history.world.settle(true);
-        history.note("all has settled".into());
-        expect_all(&history, command);
+        assert!(!expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, false)));
     }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_counter_that_expires_in_a_restored_region() {
+    let mut stops = 0;
+    for seed in seeds(1000).chain([
+        2106, 4988, 5297, 6092, 7124, 7594, 12_071, 14_501, 15_053, 15_240, 15_428, 27_670, 30_439, 45_284,
+        48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 109_311, 124_614, 142_469,
+    ]) {
+        stops += usize::from(expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, true)));
+    }
+    expect_few_stops(stops);
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn what_a_restored_region_adds_and_lets_expire_is_added_to_a_key_with_a_later_time() {
+    let stops = Cell::new(0);
+    expect_none_wrong(seeds(1000).chain([6897, 12_160]), |seed| {
+        let (mut world, mut rng) = (World::new(3), Rng::new(seed));
+        let (add, expected) =
+            [("INCRBY k", "1111"), ("HINCRBY k f", "f=1111"), ("SADD k", "1 10 100 1000")][seed as usize % 3];
+        world.use_writers(seed);
+        run_lines(&mut world, 0, &format!("{add} 1; EXPIREAT k 50"));
+        world.settle(rng.percent(50));
+        let mut steps = flow_at_random(&mut world, &mut rng, 12);
+        let file = world.site(1).primary.clone();
+        run_lines(&mut world, 0, &format!("EXPIREAT k 90000; {add} 10"));
+        world.settle(rng.percent(50));
+        steps += &flow_at_random(&mut world, &mut rng, 12);
+        if rng.percent(70) {
+            // The cut may pass the old time.
+            run_lines(&mut world, 0, "WAIT; SET other 1");
+            world.settle(rng.percent(80));
+        }
+        world.restore(1, &file);
+        for number in [100, 1000] {
+            let due = world.now_ms + 50;
+            run_lines(&mut world, 1, &format!("{add} {number}; EXPIREAT k {due}"));
+            run_lines(&mut world, 0, "EXPIREAT k 90000");
+            run_lines(&mut world, 1, "WAIT");
+        }
+        run_lines(&mut world, 0, "EXPIREAT k 90000");
+        steps += &format!("[1 is back] {}", flow_at_random(&mut world, &mut rng, 20));
+        world.settle(true);
+        if !world.resyncs().stopped.is_empty() {
+            stops.set(stops.get() + 1);
+            return None;
+        }
+        let found = text_at_rest(&mut world);
+        (found != format!("{expected} until 90000")).then(|| (format!("{add}: {found}"), steps))
+    });
+    expect_few_stops(stops.get());
 }
 
 fn additions_in_three_regions(seed: u64) -> History {

@@ -10,6 +10,7 @@ use super::maps::Maps;
 use super::resyncs::{Commands, Resyncs};
 use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
+use crate::address::Part;
 use crate::{Batch, RegionSet};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,8 +48,11 @@ struct Command {
     removed: Commands,
     /// It removes what its region has seen, without naming it.
     is_blind: bool,
+    is_set: bool,
     /// The commands that its region had for certain.
     knew: Commands,
+    /// The ranges that its region had, visible or not, and the commands that their regions had run before.
+    had_ranges: Commands,
 }
 
 struct Story {
@@ -132,11 +136,21 @@ impl Story {
         };
         let line =
             line.replace(" A", &format!(" {}", 1u64 << (2 * number))).replace(" E", &format!(" e{element}"));
-        let line = line.replace(" P", &format!(" {}", 4 * number));
+        let line = line.replace(" P", &format!(" {}", 4 * (number + 1)));
+        let had_ranges = self.ranges_at(at);
         self.history.world.run(at, &line);
-        let (after, is_blind) = (self.tokens_at(at), line.contains("DEL") || line.starts_with("SET "));
+        let (after, is_set) = (self.tokens_at(at), line.starts_with("SET "));
+        let is_blind = is_set || line.contains("DEL");
         let (adds, knew) = (has(after, number), self.history.world.site(at).primary.known);
-        self.commands.push(Command { at, adds, removed: before & !after, is_blind, knew });
+        self.commands.push(Command {
+            at,
+            adds,
+            removed: before & !after,
+            is_blind,
+            is_set,
+            knew,
+            had_ranges,
+        });
         self.history.world.site(at).primary.known |= 1 << number;
         *self.history.world.resyncs().made.entry(at).or_default() |= 1 << number;
         self.history.note(format!("command {number}: {line} in {at}"));
@@ -233,6 +247,25 @@ impl Story {
         tokens(&self.history.world.sites[&at].primary.maps.text("a"))
     }
 
+    fn ranges_at(&self, at: u8) -> Commands {
+        let mut all = 0;
+        for (address, range) in self.history.world.sites[&at].primary.slot.ledger.all_records() {
+            if let (Part::Range(_), Some(value)) = (address.part, &range.value) {
+                let token = tokens(&value.escape_ascii().to_string());
+                all |= token
+                    | (token - 1)
+                        & self
+                            .history
+                            .world
+                            .resyncs
+                            .as_ref()
+                            .unwrap()
+                            .made_in(range.version.stamp.region().number());
+            }
+        }
+        all
+    }
+
     fn has_ranges(&self) -> bool {
         self.history.commands.starts_with(JUDGED_RANGES)
     }
@@ -256,8 +289,8 @@ impl Story {
         // Idle keys have no stamps. So the DEL or SET of a restored region also takes what that region had confirmed.
         let has_ranges = self.has_ranges();
         let may_have_taken = |token: usize, other: (usize, &Command)| {
-            let may_win = has_ranges && !has(self.commands[token].knew, other.0);
-            has(other.1.removed, token) || other.1.is_blind && (may_win || was_confirmed(token, other))
+            let has_seen = has_ranges && has(other.1.had_ranges | other.1.knew, token);
+            has(other.1.removed, token) || other.1.is_blind && (has_seen || was_confirmed(token, other))
         };
         let is_register = self.history.commands == ["SET a E"];
         for (token, _) in numbered().filter(|(token, command)| command.adds && has(left, *token)) {
@@ -272,7 +305,12 @@ impl Story {
         let is_counter = self.history.commands[0].contains("INCRBY");
         numbered().filter(|(number, _)| has(left, *number)).any(|remover| {
             let mut back = (0..COMMANDS_MAX).filter(|token| has(remover.1.removed & shown, *token));
-            back.any(|token| !is_counter || !was_confirmed(token, remover))
+            // A range stays on top of a SET that its removal has not seen (R22).
+            let is_unseen_set = |(number, command): (usize, &Command)| {
+                command.is_set && number != remover.0 && !has(remover.1.knew, number)
+            };
+            let is_on_set = world.agreed().text("a").starts_with("set") && numbered().any(is_unseen_set);
+            !is_on_set && back.any(|token| !is_counter || !was_confirmed(token, remover))
         })
     }
 }
@@ -284,7 +322,10 @@ fn has(commands: Commands, number: usize) -> bool {
 /// The commands whose additions the text of a key shows. Panics if it shows one twice.
 fn tokens(text: &str) -> Commands {
     let (mut all, text) = (Vec::new(), text.replace("\\x00", " "));
-    for word in text.split_whitespace().map(|word| word.trim_start_matches("x=")).filter(|word| *word != "-")
+    for word in text
+        .split_whitespace()
+        .map(|word| word.trim_start_matches("x="))
+        .filter(|word| !["-", "set"].contains(word))
     {
         match word.strip_prefix('e') {
             Some(number) => all.push(number.parse().unwrap()),
@@ -459,6 +500,15 @@ fn no_range_is_lost_when_another_region_is_restored() {
 fn no_range_is_lost_around_a_removal() {
     let commands = [JUDGED_RANGES, JUDGED_RANGES, &["DEL a"]].concat();
     for seed in seeds(2000).chain([368, 2127, 2494, 6417, 1_801_627, 3_031_962]) {
+        Story::new(seed, Faults::Restarts, Some(&commands)).run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn no_range_is_lost_around_a_write_of_the_whole_string() {
+    let commands = [JUDGED_RANGES, JUDGED_RANGES, &["DEL a", "SET a set"]].concat();
+    for seed in seeds(2000).chain([368, 372, 647, 7967]) {
         Story::new(seed, Faults::Restarts, Some(&commands)).run();
     }
 }

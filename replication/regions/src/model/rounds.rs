@@ -31,7 +31,7 @@ fn exchange(world: &mut World) {
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_while_one_with_old_records_passes_changes_on() {
     let strings = [RANGES, &["DEL K", "DEL K", "INCRBY K N", "INCRBY K N"]].concat();
-    for seed in seeds(3000) {
+    for seed in seeds(3000).chain([3118]) {
         let mut history = History::new(seed, (seed % 2 == 0).then_some(&strings[..]));
         if seed % 4 == 0 {
             history.commands.extend(["EXPIREAT K T", "PERSIST K"]);
@@ -81,7 +81,7 @@ fn run_rounds(seed: u64, commands: Option<&[&'static str]>) {
 fn regions_agree_after_each_round_of_commands_and_single_batches() {
     let strings = [RANGES, &["DEL K", "INCRBY K N", "INCRBY K N", "EXPIREAT K T", "PERSIST K"]].concat();
     let rows = [&WHILE_EXPIRING[..], &[WHILE_EXPIRING[0], &strings]].concat();
-    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135]) {
+    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135, 4_005_490]) {
         run_rounds(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
     }
 }
@@ -182,6 +182,21 @@ fn a_range_that_was_replaced_does_not_come_back_on_top_of_a_concurrent_removal()
         assert_eq!(world.sites[&2].primary.maps.text("k"), "\\x00X");
         exchange(&mut world);
         assert_eq!(world.agreed().text("k"), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_range_outlasts_the_commands_of_two_regions_that_its_own_region_passes_on() {
+    for (first, second, expected) in [("DEL k", "DEL k", "\\x00X"), ("SET k cccc", "SET k bbbb", "bXbb")] {
+        let mut world = World::new(3);
+        world.use_writers(1);
+        run_lines(&mut world, RELAY, "SET k abcd");
+        world.settle(true);
+        run_lines(&mut world, RELAY, "SETRANGE k 1 X");
+        run_lines(&mut world, 2, first);
+        run_lines(&mut world, 1, second);
+        exchange(&mut world);
+        assert_eq!(world.agreed().text("k"), expected);
     }
 }
 
