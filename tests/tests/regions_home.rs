@@ -333,21 +333,70 @@ fn a_counter_stays_exact_while_its_home_moves_between_clusters() {
 }
 
 #[test]
+fn a_key_without_a_home_is_watched_in_the_region_of_its_client_too() {
+    let [eu, us] = pair();
+    let mut client = us.client();
+    for lines in [&["WATCH eu:n own"][..], &["WATCH eu:n", "WATCH own"], &["WATCH own", "WATCH eu:n"]] {
+        for line in lines {
+            client.ok(line);
+        }
+        client.send_raw(b"SET own theirs\r\nMULTI\r\nSET own mine\r\nEXEC\r\n").unwrap();
+        assert_eq!([(); 4].map(|()| client.receive_text())[3], "(nil)", "{lines:?}");
+        settle(&[&eu, &us], 1);
+    }
+    let replies = ["WATCH eu:n own", "MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
+    assert_eq!(replies[3], "1");
+}
+
+/// The home of `eu:n` moves, then moves away and back, and then ends. `servers`: those of `us` first.
+fn abort_while_the_home_moves(servers: &[&Server], clients: &mut [Client]) {
+    let mut count = 0;
+    for values in [&["eu:* us"][..], &["eu:* eu", "eu:* us"], &[""]] {
+        for client in &mut *clients {
+            client.ok("WATCH eu:n");
+        }
+        for value in values {
+            for server in servers {
+                set_homes(server, value);
+            }
+        }
+        for client in &mut *clients {
+            let replies = ["MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
+            assert_eq!(replies[2], "(nil)", "{values:?}");
+        }
+        for client in &mut *clients {
+            count += 1;
+            eventually("a transaction runs", || {
+                let replies = ["WATCH eu:n", "MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
+                assert!([count.to_string(), "(nil)".into()].contains(&replies[3]), "{replies:?}");
+                replies[3] != "(nil)"
+            });
+            settle(servers, 1);
+        }
+    }
+}
+
+#[test]
 fn a_transaction_is_aborted_if_the_home_of_a_watched_key_has_moved() {
     let [eu, us] = pair();
-    let mut clients = [eu.client(), us.client()];
-    for client in &mut clients {
-        client.ok("WATCH eu:n");
-    }
-    [&us, &eu].iter().for_each(|server| set_homes(server, "eu:* us us:* us"));
-    for client in &mut clients {
-        let replies = ["MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
-        assert_eq!(replies[2], "(nil)");
-    }
-    for (client, count) in clients.iter_mut().zip(["1", "2"]) {
-        let replies = ["WATCH eu:n", "MULTI", "INCR eu:n", "EXEC"].map(|line| client.run(line));
-        assert_eq!(replies[3], count);
-    }
+    abort_while_the_home_moves(&[&us, &eu], &mut [eu.client(), us.client()]);
+}
+
+#[test]
+fn so_is_a_transaction_at_any_router() {
+    let args = ["--region-home", "eu:* eu", "--region-batch-ms", "20", "--cluster-node-timeout", "15000"];
+    let [eu, us] = [0; 2].map(|_| Cluster::new().shards(2).args(&args).start());
+    regions::unite(&[&eu[0].server, &us[0].server]);
+    let nodes = [&us[0], &us[1], &eu[0], &eu[1]];
+    let servers = nodes.map(|node| &node.server);
+    settle(&servers, 1);
+    let mut clients = nodes.map(|node| Client::connect(node.open_router()).unwrap());
+    // Only the owner of `own` could watch it.
+    let mut replies =
+        [0, 1].map(|at| [clients[at].run("WATCH eu:n own"), clients[at].run("UNWATCH")][0].clone());
+    replies.sort();
+    assert!(replies[0].starts_with("CROSSHOME") && replies[1] == "OK", "{replies:?}");
+    abort_while_the_home_moves(&servers, &mut clients);
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::worker::Worker;
 use crate::worker::connection::{Connection, Phase};
 use engine::execute::away::{Plan, has_parts, wait_of};
 use engine::execute::session::Multi;
+use engine::execute::transaction::begin_watch;
 use engine::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use engine::{Args, Error, Ran, Session, Spec};
 use proto::resp::encode_command;
@@ -228,6 +229,11 @@ impl<E: Env> Worker<E> {
         }
         if is_watch(spec) {
             connection.routed().has_watched.set(true);
+            begin_watch(
+                &mut connection.session.borrow_mut(),
+                &self.shared.engine,
+                &self.shared.settings().engine,
+            );
         }
         let answer = self.new_answer(connection, number, to);
         if !spec.has(flag::READONLY | flag::PUBSUB) && connection.session.borrow().is_subscribed() {

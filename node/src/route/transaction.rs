@@ -13,9 +13,9 @@ use crate::env::task::spawn_local;
 use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use engine::execute::away::by_key;
-use engine::execute::transaction::unwatch;
+use engine::execute::transaction::{has_home_changed, unwatch};
 use engine::spec::flag;
-use engine::{Error, Spec};
+use engine::{Error, Session, Spec};
 use proto::{ClusterView, Mono, NodeId, Slot};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -73,9 +73,7 @@ impl<E: Env> Worker<E> {
         .under_way(multi.bytes);
         let watching = connection.routed().watching.take();
         self.await_answers(connection, false);
-        // F9: it has sent WATCH before this node could route, such as during loading. No owner has watched these keys.
-        if connection.session.borrow().watches.is_some() {
-            unwatch(&mut connection.session.borrow_mut(), &self.shared.engine);
+        if self.end_watch_here(&mut connection.session.borrow_mut()) {
             watching.iter().for_each(|link| link.close(End::Unrun));
             return self.answer_later(answer, connection.nil());
         }
@@ -100,6 +98,17 @@ impl<E: Env> Worker<E> {
             }
             None => self.send_or_hold(view, &bytes, replies, answer),
         }
+    }
+
+    /// Ends a client's WATCH at this node. True: its transaction must not run.
+    fn end_watch_here(&self, session: &mut Session) -> bool {
+        let Some(watches) = &session.watches else { return false };
+        let engine = &self.shared.engine;
+        // F9: it has sent WATCH before this node could route, such as during loading. No owner has watched these keys.
+        let is_broken =
+            !watches.keys.is_empty() || has_home_changed(session, engine, &self.shared.settings().engine);
+        unwatch(session, engine);
+        is_broken
     }
 
     pub(super) async fn run_across(self: Rc<Self>, across: Across<E>) {

@@ -22,7 +22,7 @@ use crate::shared::batch_state::BatchState;
 use engine::execute::away::{Join, Plan, is_for_all_nodes};
 use engine::execute::session::ReplyMode;
 use engine::execute::transaction;
-use engine::regions::home::is_for_home;
+use engine::regions::home::{WATCHED_ELSEWHERE, is_for_home};
 use engine::script::run::flags_of;
 use engine::spec::{FlowCommand, Handler, flag};
 use engine::{Args, Error, Session, Spec};
@@ -404,17 +404,20 @@ impl<E: Env> Worker<E> {
                 && owner(slot) == Some(view.my_primary())
         };
         let (engine, settings) = (&self.shared.engine, &batch_state.settings.engine);
+        let has_home_changed = || {
+            session.multi.as_ref().is_some_and(|multi| !multi.is_aborted)
+                && transaction::has_home_changed(&session, engine, settings)
+        };
         if !settings.region_homes.is_empty()
             && !item.is_error
             && item.spec.is_none_or(|spec| !spec.has(flag::READONLY))
             && let args = batch.args(item)
             && let Ok(spec) = engine.table.resolve(&args)
             && is_for_home(engine, settings, &session, spec, &args)
+            && !has_home_changed()
         {
             return match session.in_multi() && !connection.routed().watching.borrow().is_empty() {
-                true => Way::Refused(Error::text(
-                    "CROSSHOME A transaction for another region can only watch keys that have their home there",
-                )),
+                true => Way::Refused(WATCHED_ELSEWHERE),
                 false => Way::Home,
             };
         }
@@ -453,6 +456,7 @@ impl<E: Env> Worker<E> {
         }
         if let Handler::Flow(command) = spec.command.run {
             match command {
+                FlowCommand::Exec if has_home_changed() => return Way::Transaction(spec, None),
                 FlowCommand::Exec => {
                     return way_of_transaction(spec, &session, connection, view, is_served_here);
                 }

@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 
 pub(super) const ABORTED: Error = Error::text("EXECABORT Transaction discarded because of previous errors.");
 
-pub(super) fn watch(
+pub(crate) fn watch(
     context: &mut ExecContext,
     session: &mut Session,
     spec: &Spec,

@@ -8,7 +8,7 @@ pub mod command_context;
 pub(crate) mod conclude;
 #[doc(hidden)]
 pub mod decision;
-mod exec;
+pub(crate) mod exec;
 pub mod exec_context;
 pub mod fast_path;
 pub mod hop;

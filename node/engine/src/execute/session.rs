@@ -8,7 +8,7 @@ use crate::{Args, Spec};
 use proto::resp::Limits;
 use proto::{Mono, Slot};
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::lock_queue::Ticket;
@@ -620,7 +620,9 @@ const REGION_BYTES_MIN: usize = 640 << 20;
 pub struct Watches {
     /// The region in which further keys are watched for it.
     pub(crate) home: Option<String>,
-    pub(crate) keys_in_home: BTreeSet<Vec<u8>>,
+    /// `region-home` at the first WATCH, and how often it had changed. A change is counted before a batch has it in its settings.
+    pub(super) homes: Vec<(Vec<u8>, String)>,
+    pub(super) home_changes: u64,
     /// Bytes that the keys take, about.
     pub bytes: usize,
     pub keys: BTreeMap<(u16, Vec<u8>), Arc<Watched>>,
@@ -630,8 +632,5 @@ pub struct Watches {
 impl Watches {
     pub fn is_dirty(&self) -> bool {
         self.flag.load(Ordering::Acquire)
-    }
-    pub(crate) fn make_dirty(&self) {
-        self.flag.store(true, Ordering::Release);
     }
 }

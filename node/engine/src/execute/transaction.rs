@@ -7,31 +7,50 @@ pub use crate::spec::FlowCommand;
 
 use super::locks::{Locks, ascending};
 use super::session::{Face, Session};
-use crate::keys::Keys;
 use crate::keys::waiters::SlotWaiters;
 use crate::keys::watched::{Presence, Watched};
+use crate::keys::{Keys, home_changes};
 use crate::spec::{Arg, Command, Group, Handler, KeySpec, acl, flag, key};
-use crate::{Args, Engine, Error, ExecContext};
+use crate::{Args, Engine, Error, ExecContext, Settings};
 use proto::resp::Reply;
 use proto::{ClusterView, Slot};
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError};
 
-pub(crate) fn no_watches() -> Box<Watches> {
-    let flag = Arc::new(AtomicBool::new(false));
-    Box::new(Watches { home: None, keys_in_home: BTreeSet::new(), bytes: 0, keys: BTreeMap::new(), flag })
+/// The watches of a client that sends WATCH, wherever its keys are.
+#[doc(hidden)]
+pub fn begin_watch<'a>(session: &'a mut Session, engine: &Engine, settings: &Settings) -> &'a mut Watches {
+    session.watches.get_or_insert_with(|| {
+        Box::new(Watches {
+            home: None,
+            homes: settings.region_homes.clone(),
+            home_changes: home_changes(engine),
+            bytes: 0,
+            keys: BTreeMap::new(),
+            flag: Arc::new(AtomicBool::new(false)),
+        })
+    })
+}
+
+/// Whether `region-home` has changed since a client's first WATCH. Only a key's home hears of all its changes in time, so EXEC
+/// then answers as if a watched key had changed.
+#[doc(hidden)]
+pub fn has_home_changed(session: &Session, engine: &Engine, settings: &Settings) -> bool {
+    let Some(watches) = &session.watches else { return false };
+    watches.home_changes != home_changes(engine) || watches.homes != settings.region_homes
 }
 
 /// Watches the keys, whose slots are locked.
 pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
-    let watches = session.watches.get_or_insert_with(no_watches);
+    let db = session.db;
+    let watches = begin_watch(session, keys.engine, keys.settings);
     let mut marks = SmallVec::<[_; 4]>::with_capacity(args.len() - 1);
     let version = keys.cluster.map_or(0, |view| view.epoch.0);
     for key in &args[1..] {
-        let Entry::Vacant(place) = watches.keys.entry((session.db, key.to_vec())) else { continue };
+        let Entry::Vacant(place) = watches.keys.entry((db, key.to_vec())) else { continue };
         let watched = Watched::at_version(&watches.flag, keys.presence(key) == Presence::Expired, version);
         marks.push((Slot::of_key(key), key, watched.clone()));
         const BESIDE: usize = 128; // places in two tables
@@ -41,9 +60,7 @@ pub fn watch(session: &mut Session, keys: &mut Keys<'_>, args: Args) {
     // Slot by slot: the table of each is fetched from memory once.
     marks.sort_unstable_by_key(|(slot, ..)| *slot);
     let count = &keys.stats.watched;
-    marks
-        .iter()
-        .for_each(|(slot, key, watched)| keys.side(*slot).watch_counted(session.db, key, watched, count));
+    marks.iter().for_each(|(slot, key, watched)| keys.side(*slot).watch_counted(db, key, watched, count));
 }
 
 /// Forgets all watched keys. Does not wait: marks in slots that are held, maybe by a script without end, go when keys
@@ -92,6 +109,7 @@ fn remove_marks(engine: &Engine, marks: &[Mark<'_>]) -> bool {
 pub fn is_watch_broken(session: &Session, keys: &mut Keys<'_>) -> bool {
     let Some(watches) = &session.watches else { return false };
     watches.is_dirty()
+        || has_home_changed(session, keys.engine, keys.settings)
         || watches.keys.iter().any(|((db, key), watched)| {
             keys.db = *db;
             let presence = keys.presence(key);

@@ -45,6 +45,7 @@ use crate::execute::propagate::Unit;
 use crate::feeds::Feeds;
 use crate::regions::Regions;
 use crate::regions::abroad::is_abroad;
+pub(crate) use crate::regions::takeover::home_changes;
 use crate::settings::{Settings, notify};
 use crate::stats::Stats;
 pub use budget::Budget;

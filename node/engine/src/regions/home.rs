@@ -9,13 +9,14 @@ use crate::acl::DEFAULT;
 use crate::execute::admission::{admit, route};
 use crate::execute::outcome::Outcome;
 use crate::execute::session::{Face, ReplyMode};
-use crate::execute::transaction;
+use crate::execute::{exec, transaction};
 use crate::keys::Keys;
 use crate::keys::waiters::Waiter;
 use crate::script::cache::parse_sha;
 use crate::spec::{FlowCommand, Handler, ScriptCommand, flag};
 use crate::{Args, Engine, Error, ExecContext, Session, Settings, Spec, script};
 use proto::Slot;
+use proto::resp::Reply;
 use smallvec::SmallVec;
 
 /// Commands for another region.
@@ -56,6 +57,9 @@ pub enum Purpose {
 }
 
 const TWO_HOMES: Error = Error::text("CROSSHOME The keys have their homes in different regions");
+#[doc(hidden)]
+pub const WATCHED_ELSEWHERE: Error =
+    Error::text("CROSSHOME A transaction for another region can only watch keys that have their home there");
 const HOME_MOVES: Error = Error::text("TRYAGAIN The home of this key is moving to this region");
 const STOPPED: Error = Error::text(
     "HOMEDOWN The home of this key has stopped merging its slot. Run 'shoal-cli region status' there",
@@ -132,8 +136,10 @@ pub(crate) fn send_home(
     spec: &'static Spec,
     args: Args,
 ) -> Result<Option<Outcome>, Error> {
-    if is_flow(spec, FlowCommand::Exec) && !session.is_from_region {
-        break_moved_watch(context.engine, context.settings, session);
+    if is_flow(spec, FlowCommand::Exec)
+        && transaction::has_home_changed(session, context.engine, context.settings)
+    {
+        return Ok(None);
     }
     let commands = commands_of(session, spec, args);
     let found = match session.is_from_region && writes_stopped_slot(context.engine, session, spec, &commands)
@@ -168,27 +174,36 @@ pub(crate) fn send_home(
     };
     let Some(((errand, terms), regions)) = errand.zip(context.engine.feed.regions()) else { return Ok(None) };
     if matches!(terms.purpose, Purpose::Watch { .. }) {
-        let watches = session.watches.get_or_insert_with(transaction::no_watches);
-        watches.home = Some(errand.home.clone());
-        let has_home = args[1..].iter().filter(|key| home_of(context.settings, key).is_some());
-        for key in has_home {
-            if watches.keys_in_home.insert(key.to_vec()) {
-                watches.bytes += key.len();
-            }
+        if let Some(outcome) = watch_keys_without_home(context, session, spec, args)? {
+            return Ok(Some(outcome));
         }
+        transaction::begin_watch(session, context.engine, context.settings).home = Some(errand.home.clone());
     }
     context.host.send_home(errand, session)?;
     regions.terms().insert(session.id, terms);
     Ok(Some(Outcome::Later))
 }
 
-/// A former home hears too late of changes to a watched key, so EXEC answers as if there had been one.
-fn break_moved_watch(engine: &Engine, settings: &Settings, session: &Session) {
-    let Some(watches) = &session.watches else { return };
-    if watches.keys_in_home.iter().any(|key| home_of(settings, key) != watches.home.as_deref())
-        || watches.keys.keys().any(|(_, key)| is_abroad(engine, settings, key))
-    {
-        watches.make_dirty();
+/// The home hears too late of what this region's clients write to the other keys of a WATCH. `Some`: the command is to run again.
+fn watch_keys_without_home(
+    context: &mut ExecContext,
+    session: &mut Session,
+    spec: &Spec,
+    args: Args,
+) -> Result<Option<Outcome>, Error> {
+    let keys = args[1..].iter().filter(|key| home_of(context.settings, key).is_none());
+    let args = Vec::from_iter(args[..1].iter().chain(keys).copied());
+    if args.len() == 1 {
+        return Ok(None);
+    }
+    match exec::watch(context, session, spec, &args, &mut Reply::default()) {
+        Ok(Outcome::Done) => Ok(None),
+        Ok(outcome) => Ok(Some(outcome)),
+        // A router's client knows no other node.
+        Err(error) if session.is_routed() && ["MOVED", "CROSSSLOT"].contains(&&*error.code()) => {
+            Err(WATCHED_ELSEWHERE)
+        }
+        Err(error) => Err(error),
     }
 }
 

@@ -7,13 +7,15 @@ use crate::{Engine, Error, Settings};
 use proto::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The former homes that this node has not heard from since `region-home` changed.
 #[derive(Default)]
 pub struct Takeovers {
     /// `State::by_home` is not empty.
     is_any: AtomicBool,
+    /// The number of `State::change`, for who must not take the lock.
+    changes: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -51,6 +53,7 @@ impl Takeovers {
     pub fn begin(&self, former: &Settings, homes: &str, is_member: impl Fn(&str) -> bool) {
         let mut state = lock(&self.state);
         state.change = Change { number: state.change.number + 1, homes: homes.into() };
+        self.changes.store(state.change.number, Ordering::Release);
         state.by_home.values_mut().for_each(|takeover| takeover.failure = None);
         for (_, home) in former.region_homes.iter().filter(|(_, home)| is_member(home)) {
             let values = &mut state.by_home.entry(home.clone()).or_default().values;
@@ -100,6 +103,12 @@ impl Takeovers {
             takeover.failure = Some(cause.into());
         }
     }
+}
+
+/// How often `region-home` has changed since the node's start.
+#[inline]
+pub(crate) fn home_changes(engine: &Engine) -> u64 {
+    engine.feed.regions().map_or(0, |regions| regions.takeovers.changes.load(Ordering::Acquire))
 }
 
 #[inline]
