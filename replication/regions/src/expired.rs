@@ -12,6 +12,7 @@ use crate::timed::value_ms;
 use crate::totals::Total;
 use crate::{Kind, Region, Stamp, Write};
 use proto::WallMs;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// Of a value that is kept beside a later one. A batch has no room for two of the longest strings.
@@ -55,6 +56,12 @@ impl Unsent {
     }
 
     fn merge_state(&mut self, state: &Item, context: Context<'_>) {
+        if self.item.is_only_increments() && !state.is_only_increments() {
+            self.item = self.item.beside(state).into_owned();
+        }
+        let state =
+            if self.item.is_only_increments() { Cow::Borrowed(state) } else { state.beside(&self.item) };
+        let state = &*state;
         let both = self.item.value.as_ref().zip(state.value.as_ref());
         let union = both.and_then(|(own, other)| context.values.union(context.kind, own, other));
         if self.item.join_rewritten(state, Spared::All, context).is_none() {
@@ -66,9 +73,11 @@ impl Unsent {
     }
 
     fn add_increments(&mut self, later: &Item, cut: Stamp) {
-        // Increments alone have no value that could hold a forgotten total.
-        let has_value = self.item.is_written || self.item.version != Version::default();
-        self.item.join_totals_behind(later, if has_value { cut } else { Stamp::default() });
+        if self.item.is_only_increments() {
+            self.item.join_counter(&later.seen_up_to(cut));
+        } else {
+            self.item.join_totals_behind(later, cut);
+        }
         self.item.changes.join(&later.changes);
     }
 
@@ -100,6 +109,41 @@ fn is_made_anew(item: &Item, former: &Item, cut: Stamp) -> bool {
 }
 
 impl Item {
+    /// A resync leaves no more of what has expired in a restored region.
+    pub(crate) fn is_only_increments(&self) -> bool {
+        self.version == Version::default() && !self.is_written
+    }
+
+    /// Its totals, of which only those that the cut has passed count as seen.
+    fn seen_up_to(&self, cut: Stamp) -> Item {
+        let mut counter = self.counter.clone();
+        if let Some(counter) = &mut counter {
+            for (region, total) in std::mem::take(&mut counter.seen).iter() {
+                if total.last <= cut {
+                    counter.seen.set(region, total);
+                }
+            }
+        }
+        Item { counter, ..Item::default() }
+    }
+
+    /// An expired state as it is merged with `other`. Increments alone take nothing away: their `seen` only tells what the value of
+    /// `other` holds if that has forgotten a total.
+    pub(crate) fn beside(&self, other: &Item) -> Cow<'_, Item> {
+        if !self.is_only_increments() {
+            return Cow::Borrowed(self);
+        }
+        let mut item = self.clone();
+        if let Some(counter) = &mut item.counter {
+            for (region, total) in std::mem::take(&mut counter.seen).iter() {
+                if !other.has_total(region, total) {
+                    counter.seen.set(region, total);
+                }
+            }
+        }
+        Cow::Owned(item)
+    }
+
     /// Drops the kept state if all regions have had it, if the item is back with all of it or is deleted, or if it is too large beside a later value.
     pub(crate) fn drop_needless_unsent(&mut self, cut: Stamp) {
         let Some(unsent) = &self.unsent else { return };
@@ -205,12 +249,21 @@ impl Merge<'_> {
             (own.version, own.is_written, own.expired) = (unsent.item.version, true, None);
             own.value.clone_from(&unsent.item.value);
         }
+        // The same, if this region has refused that clear before it had the value.
+        let written = unsent.item.version.stamp;
+        let lacks_value = !own.is_written && own.changes.of(written.region()) < written;
+        if own.is_revived_counter() && lacks_value && unsent.item.is_written {
+            own.is_written = true;
+            own.value.clone_from(&unsent.item.value);
+            own.join_counter(&unsent.item);
+        }
         if unsent.item.is_removed_by_expiry() {
             // The counter had expired before, and what that expiry has taken comes back too.
             own.join_totals_behind(&unsent.item, cut);
         }
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
-        *own = self.merge_states(address, kind, std::mem::take(own), &unsent.item);
+        let expired = unsent.item.beside(own);
+        *own = self.merge_states(address, kind, std::mem::take(own), &expired);
         // What has expired may have got a later value since (R21). No revival then tells of it.
         if own.version == unsent.item.version && own.version > other.version {
             own.changes.set(self.write.me, self.write.stamp());

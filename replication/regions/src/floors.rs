@@ -42,12 +42,13 @@ impl Merge<'_> {
 
     /// Whether increments alone have made a counter since an expiry: that of this region, or `removal`.
     pub(crate) fn is_counter_made_anew(&self, key: &[u8], kind: Kind, own: &Item, removal: &Item) -> bool {
+        let has_no_value = removal.unsent.as_ref().is_some_and(|unsent| unsent.item.is_removed_by_expiry());
         !own.is_written
             && own.is_live()
             && self.write.ledger.has_writers()
             && (self.has_expired_here(key, kind, own)
                 // Another region's clear may have taken its value.
-                || own.is_removed_by_expiry() && !self.has_set_time(key)
+                || own.is_removed_by_expiry() && (!self.has_set_time(key) || has_no_value)
                 || own.version == Version::default() && self.is_of_former_key(key, removal))
     }
 }

@@ -43,6 +43,7 @@ impl Merge<'_> {
                     && time.is_none_or(|at_ms| at_ms > ended.born.time().0)
             }
             true => false,
+            false if ended.is_only_increments() => self.unsent_of(ended).is_some(),
             false => ended.is_removed_by_expiry() && living.version > ended.version,
         };
         let is_same_item = match living.born {
@@ -56,8 +57,9 @@ impl Merge<'_> {
     fn undo_expiry(&mut self, address: Address<'_>, kind: Kind, living: &Item, ended: &Item) -> Item {
         let mut item = living.clone();
         if let Some(unsent) = self.unsent_of(ended).filter(|unsent| is_older(living, unsent)) {
-            let twice = self.merge_prolonged(address, kind, &item, &unsent.item);
-            item = twice.unwrap_or_else(|| self.merge_states(address, kind, item, &unsent.item));
+            let expired = unsent.item.beside(living);
+            let twice = self.merge_prolonged(address, kind, &item, &expired);
+            item = twice.unwrap_or_else(|| self.merge_states(address, kind, item, &expired));
         }
         item.join_totals_behind(ended, self.cut());
         item.changes.join(&ended.changes);

@@ -616,7 +616,7 @@ impl Sieve<'_> {
         let record = record.map(|record| record.unsent.as_ref().map_or(record, |unsent| &unsent.item));
         let (Some(value), Some(own)) = (record.map_or(shown, |record| record.value.as_ref()), &item.value)
         else {
-            return;
+            return self.take_totals(item, record);
         };
         item.value = Some(values.with_time_of(kind, Some(value), own));
         if let Some(counter) = &mut item.counter {
@@ -632,6 +632,21 @@ impl Sieve<'_> {
         if let Some(record) = record {
             item.join_counter(record);
             item.born = record.born;
+        }
+    }
+
+    /// An old value lacks the increments that the sender has had since. Without their totals it would seem to have forgotten them.
+    fn take_totals(&self, item: &mut Item, record: Option<&Item>) {
+        let mut lacked = Totals::default();
+        for (region, total) in
+            record.iter().flat_map(|record| &record.counter).flat_map(|own| own.totals.iter())
+        {
+            if total.first > self.own.cut || item.has_total(region, total) {
+                lacked.set(region, total);
+            }
+        }
+        if lacked != Totals::default() {
+            item.counter.get_or_insert_default().totals.join(&lacked);
         }
     }
 

@@ -536,7 +536,8 @@ fn nothing_is_lost_of_a_counter_that_expires_in_a_restored_region() {
     let mut stops = 0;
     for seed in seeds(1000).chain([
         2106, 4988, 5297, 6092, 7124, 7594, 12_071, 14_501, 15_053, 15_240, 15_428, 27_670, 30_439, 45_284,
-        48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 109_311, 124_614, 142_469,
+        48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 109_311, 124_614, 142_469, 216_825, 220_778, 221_692,
+        268_453, 276_992, 304_225, 309_070, 314_096,
     ]) {
         stops += usize::from(expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, true)));
     }
