@@ -251,8 +251,8 @@ impl Merge<'_> {
         }
         // The same, if this region has refused that clear before it had the value.
         let written = unsent.item.version.stamp;
-        let lacks_value = !own.is_written && own.changes.of(written.region()) < written;
-        if own.is_revived_counter() && lacks_value && unsent.item.is_written {
+        let has_had_it = written != Stamp::default() && written <= own.changes.of(written.region());
+        if own.is_revived_counter() && !own.is_written && !has_had_it && unsent.item.is_written {
             own.is_written = true;
             own.value.clone_from(&unsent.item.value);
             own.join_counter(&unsent.item);

@@ -614,6 +614,10 @@ impl Sieve<'_> {
         values: &dyn Values,
     ) {
         let record = record.map(|record| record.unsent.as_ref().map_or(record, |unsent| &unsent.item));
+        // Increments have made it anew since the sender's value ran out.
+        if record.is_some_and(|record| item.born > record.born) && self.of(item.born) == Presence::Missing {
+            return;
+        }
         let (Some(value), Some(own)) = (record.map_or(shown, |record| record.value.as_ref()), &item.value)
         else {
             return self.take_totals(item, record);
