@@ -259,6 +259,7 @@ impl Merge<'_> {
         }
         if unsent.item.is_removed_by_expiry() {
             // The counter had expired before, and what that expiry has taken comes back too.
+            own.see_forgotten(other, cut);
             own.join_totals_behind(&unsent.item, cut);
         }
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));

@@ -372,6 +372,11 @@ impl Item {
 
     /// The same, but a total that this state has forgotten at a cut is in its value.
     pub fn join_totals_behind(&mut self, other: &Item, cut: Stamp) {
+        self.see_forgotten(other, cut);
+        self.join_totals(other);
+    }
+    /// Counts the totals of `other` as seen that this state has forgotten at a cut.
+    pub fn see_forgotten(&mut self, other: &Item, cut: Stamp) {
         let Some(other) = &other.counter else { return };
         let own = self.counter.get_or_insert_default();
         for (region, total) in other.seen.iter().filter(|(_, total)| total.last <= cut) {
@@ -383,7 +388,6 @@ impl Item {
                 own.seen.join(&forgotten);
             }
         }
-        own.totals.join(&other.totals);
     }
 
     pub fn merge(&mut self, other: &Item) {
