@@ -170,7 +170,7 @@ MUTANTS = {
         "replication/regions/src/prolonged.rs", "is_prolonged && is_same_item", "!ON && OLD",
         "every_row_holds_whichever_way_its_records_take"),
     "r39-an-item-comes-without-its-time": (
-        "replication/regions/src/send.rs", "has_third &&", "!ON && OLD",
+        "replication/regions/src/send.rs", "has_third && !has_time &&", "!ON && OLD",
         "additions_around_an_expiry_count_once_although_a_region_is_restored"),
     "r40-a-removal-takes-the-increments": (
         "replication/regions/src/rewritten.rs", "_ if lower.is_removed_by_command()", "OLD && !ON",
