@@ -109,7 +109,7 @@ fn is_made_anew(item: &Item, former: &Item, cut: Stamp) -> bool {
 }
 
 impl Item {
-    /// A resync leaves no more of what has expired in a restored region.
+    /// Whether it has no written value and no removal. A full resync reduces an expired counter of a restored region to that.
     pub(crate) fn is_only_increments(&self) -> bool {
         self.version == Version::default() && !self.is_written
     }
@@ -118,11 +118,7 @@ impl Item {
     fn seen_up_to(&self, cut: Stamp) -> Item {
         let mut counter = self.counter.clone();
         if let Some(counter) = &mut counter {
-            for (region, total) in std::mem::take(&mut counter.seen).iter() {
-                if total.last <= cut {
-                    counter.seen.set(region, total);
-                }
-            }
+            counter.seen.retain(|_, total| total.last <= cut);
         }
         Item { counter, ..Item::default() }
     }
@@ -135,11 +131,7 @@ impl Item {
         }
         let mut item = self.clone();
         if let Some(counter) = &mut item.counter {
-            for (region, total) in std::mem::take(&mut counter.seen).iter() {
-                if !other.has_total(region, total) {
-                    counter.seen.set(region, total);
-                }
-            }
+            counter.seen.retain(|region, total| !other.has_total(region, total));
         }
         Cow::Owned(item)
     }

@@ -624,14 +624,10 @@ impl Sieve<'_> {
         };
         item.value = Some(values.with_time_of(kind, Some(value), own));
         if let Some(counter) = &mut item.counter {
-            for (region, total) in std::mem::take(&mut counter.seen).iter() {
+            counter.seen.retain(|region, total| {
                 let presence = self.theirs.lineages.of(region).presence(total.writer, total.last);
-                if presence != Presence::Missing
-                    && !record.is_some_and(|record| record.has_total(region, total))
-                {
-                    counter.seen.set(region, total);
-                }
-            }
+                presence != Presence::Missing && !record.is_some_and(|record| record.has_total(region, total))
+            });
         }
         if let Some(record) = record {
             item.join_counter(record);
@@ -641,14 +637,9 @@ impl Sieve<'_> {
 
     /// An old value lacks the increments that the sender has had since. Without their totals it would seem to have forgotten them.
     fn take_totals(&self, item: &mut Item, record: Option<&Item>) {
-        let mut lacked = Totals::default();
-        for (region, total) in
-            record.iter().flat_map(|record| &record.counter).flat_map(|own| own.totals.iter())
-        {
-            if total.first > self.own.cut || item.has_total(region, total) {
-                lacked.set(region, total);
-            }
-        }
+        let Some(theirs) = record.and_then(|record| record.counter.as_ref()) else { return };
+        let mut lacked = theirs.totals.clone();
+        lacked.retain(|region, total| total.first > self.own.cut || item.has_total(region, total));
         if lacked != Totals::default() {
             item.counter.get_or_insert_default().totals.join(&lacked);
         }

@@ -39,6 +39,9 @@ impl Totals {
             Err(at) => self.0.insert(at, (region, total)),
         }
     }
+    pub fn retain(&mut self, keep: impl Fn(Region, Total) -> bool) {
+        self.0.retain(|(region, total)| keep(*region, *total));
+    }
     /// Keeps the later total of each writer.
     pub fn join(&mut self, other: &Totals) {
         for (region, total) in other.iter() {
