@@ -323,7 +323,9 @@ impl Merge<'_> {
         if self.takes_unseen(other, own) && (kept.is_none() || own.counter.is_none()) {
             all.add_write(own, context);
         }
-        let Some(mut kept) = kept else { return Some(all.with(own, context)) };
+        let all = all.with(own, context);
+        let Some(kept) = kept else { return Some(all) };
+        let mut kept = kept.with(other, context);
         kept.merge(&all, context);
         Some(kept)
     }
@@ -381,6 +383,7 @@ impl Merge<'_> {
         }
         let due = unsent.at.time();
         let is_replaced = own.is_written
+            && own.version.stamp > self.cut()
             && !own.version.is_revived()
             && value_ms(own.version).is_some_and(|at_ms| at_ms >= due.0);
         let is_gone = match self.write.values.kind(key) {

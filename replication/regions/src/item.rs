@@ -323,7 +323,7 @@ impl Item {
             None => Total { writer, first: stamp, last: stamp, sum: amount },
         };
         totals.set(stamp.region(), total);
-        self.edited = None;
+        self.edited = self.edited.filter(|_| self.version.is_retimed());
         self.note_change(stamp);
     }
 

@@ -65,12 +65,12 @@ impl RegionLedger {
             }
         }
         // Nothing is refused from here on.
-        let refused = take_refused_expiries(&mut sent, resync.history.cut);
         let is_kept = |key: &[u8]| {
-            full.lacks(key) && !is_made_anew(news.get(key))
-                || news.get(key).is_some_and(|own| is_prolonged((own, values.kind(key)), sent.get(key)))
+            let own = news.get(key).map_or(&[][..], Vec::as_slice);
+            (full.lacks(key) || is_prolonged((own, values.kind(key)), sent.get(key))) && !sieve.has_made(own)
         };
         let kept = BTreeSet::from_iter(keys.iter().filter(|key| is_kept(key)).cloned());
+        let refused = take_refused_expiries(&mut sent, resync.history.cut);
         // Keys that are listed as evicted because of an earlier resync take this sender's values.
         let lacked_keys = self.progress.writers.as_ref().is_some_and(|own| own.lacks_keys);
         let forked = self.take_progress(members, (history, resync));
@@ -412,20 +412,12 @@ fn take_refused_expiries(sent: &mut BTreeMap<&[u8], SentKey<'_>>, cut: Stamp) ->
     refused
 }
 
-/// Whether this slot has made a key that it did not have. It then has no copy of the sender's, only its own writes.
-fn is_made_anew(own: Option<&OwnRecords>) -> bool {
-    let is_making = |(address, item): &(OwnedAddress, Item)| {
-        address.get().part == Part::Expiry && item.version.is_removed()
-    };
-    own.is_some_and(|own| own.iter().any(is_making))
-}
-
 fn has_only_ranges(own: &OwnRecords) -> bool {
     own.iter().all(|(address, _)| matches!(address.get().part, Part::Range(_) | Part::Expiry))
 }
 
 /// Whether this slot has given a key a new expiry time, and the key has expired at the sender. It must keep its items to refuse that (R14).
-fn is_prolonged((own, kind): (&OwnRecords, Option<Kind>), theirs: Option<&SentKey<'_>>) -> bool {
+fn is_prolonged((own, kind): (&[(OwnedAddress, Item)], Option<Kind>), theirs: Option<&SentKey<'_>>) -> bool {
     let has_expired = |((part, _), item): (&(Part, &[u8]), &&Item)| {
         matches!(part, Part::Clear(theirs) | Part::Item(theirs @ Kind::Whole(_)) if Some(*theirs) == kind)
             && item.version.is_removed()
@@ -471,6 +463,14 @@ fn show(values: &mut dyn Values, key: &[u8], theirs: &SentKey<'_>, me: Region, n
 }
 
 impl Sieve<'_> {
+    /// Whether this slot has made a key that it did not have. It then has no copy of the sender's, only its own writes.
+    fn has_made(&self, news: &[(OwnedAddress, Item)]) -> bool {
+        let time = news.iter().find(|(address, _)| address.get().part == Part::Expiry);
+        time.is_some_and(|(_, time)| {
+            time.version.is_removed() || self.of(time.key_made_at()) == Presence::Missing
+        })
+    }
+
     /// Takes the ranges out of a key's records that a later write or removal hides here. Returns those that the sender lacks, which stay
     /// as they are: they show again if that removal loses, and must not seem new when another region sends them (R22).
     fn take_hidden_ranges(&self, records: &mut OwnRecords, theirs: Option<&SentKey<'_>>) -> OwnRecords {
@@ -556,6 +556,7 @@ impl Sieve<'_> {
                 if unsent.item.version == Version::default() {
                     // Its value may be an old one, so only the increments count.
                     (unsent.item.value, unsent.item.is_written) = (None, false);
+                    self.drop_settled_totals(&mut unsent.item);
                 }
                 item.unsent = Some(unsent);
             }
@@ -635,6 +636,16 @@ impl Sieve<'_> {
         }
     }
 
+    /// A third region may have forgotten such a total, and would count an early state of it again.
+    fn drop_settled_totals(&self, item: &mut Item) {
+        if let Some(counter) = &mut item.counter {
+            counter.totals.retain(|region, total| {
+                let presence = self.theirs.lineages.of(region).presence(total.writer, total.last);
+                total.last > self.theirs.cut || presence == Presence::Missing
+            });
+        }
+    }
+
     /// An old value lacks the increments that the sender has had since. Without their totals it would seem to have forgotten them.
     fn take_totals(&self, item: &mut Item, record: Option<&Item>) {
         let Some(theirs) = record.and_then(|record| record.counter.as_ref()) else { return };
@@ -704,7 +715,9 @@ impl Sieve<'_> {
             item.value = settled.shown(kind, values);
             // A third region may have this write with these increments on top, and would send them again.
             item.version = settled.version_of_sum();
-            for (region, total) in settled.counter.iter().flat_map(|counter| counter.totals.iter()) {
+            // A total that the sender has forgotten stays away: this state of it may be an early one.
+            let old = settled.counter.iter().flat_map(|counter| counter.totals.iter());
+            for (region, total) in old.filter(|(_, total)| total.last > self.theirs.cut) {
                 new.totals.set(region, total);
                 new.seen.set(region, total);
             }

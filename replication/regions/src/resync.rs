@@ -155,7 +155,7 @@ impl RegionLedger {
         let lacks_keys = writers.lacks_keys && !writers.fully_synced.contains(resync.from);
         let needs_keys = yields || lacks_keys || !history.covers(&resync.history);
         let is_covered = yields || resync.history.may_resync(&history);
-        if !members.others.contains(resync.from) || !is_covered || needs_keys && resync.full.is_none() {
+        if !members.others.contains(resync.from) || !is_covered || needs_keys != resync.full.is_some() {
             return Err(ResyncRefusal::Outdated);
         }
         let is_in_doubt = !yields && (writers.lacks_keys || writers.fully_synced.is_empty());

@@ -62,7 +62,11 @@ impl Merge<'_> {
             return false;
         }
         // A key that this region has made after its own expiry says nothing of the key that another region revives.
-        let is_same_key = || other.version > own.version || !self.is_of_former_key(key, other);
+        let is_same_key = || {
+            other.version > own.version
+                || own.version.stamp < self.key_made_at(key)
+                || !self.is_of_former_key(key, other)
+        };
         let spared = if own.unsent.is_some() && is_same_key() { Spared::All } else { Spared::Shown };
         let joined = own.join_rewritten(other, spared, self.context(kind));
         if joined == Some(Joined::New) {

@@ -537,9 +537,67 @@ fn nothing_is_lost_of_a_counter_that_expires_in_a_restored_region() {
     for seed in seeds(1000).chain([
         2106, 4988, 5297, 6092, 7124, 7594, 12_071, 14_501, 15_053, 15_240, 15_428, 27_670, 30_439, 45_284,
         48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 109_311, 124_614, 142_469, 216_825, 220_778, 221_692,
-        268_453, 276_992, 304_225, 309_070, 314_096, 713_554, 7_021_492,
+        268_453, 276_992, 304_225, 309_070, 314_096, 713_554, 7_021_492, 8_008_657, 8_012_748, 9_048_299,
+        9_070_202, 10_105_776,
     ]) {
         stops += usize::from(expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, true)));
+    }
+    expect_few_stops(stops);
+}
+
+/// The same with links of very different speeds, so that resyncs come from regions that lag, and arrive late.
+fn add_behind_slow_links(seed: u64) -> History {
+    let (command, prolong) =
+        [("INCRBY a U", "EXPIREAT a"), ("HINCRBY a f U", "EXPIREAT a"), ("HINCRBY a f U", "HEXPIREAT a f")]
+            [seed as usize % 3];
+    let mut history = History::new(seed, Some(&[command]));
+    history.world = World::new(history.rng.pick(&[3, 3, 3, 4]));
+    history.world.use_writers(seed);
+    history.command(0);
+    history.world.settle(true);
+    let set_time = |world: &mut World, at| world.run(at, &format!("{prolong} {}", world.now_ms + 60));
+    let (mut files, times_percent) = (Vec::new(), history.rng.pick(&[0, 30, 100]));
+    let restored_in = history.rng.pick(&[1, 2, 3]);
+    for phase in 0..restored_in + history.rng.pick(&[2, 3]) {
+        files.push(history.world.site(1).primary.clone());
+        if phase == restored_in {
+            history.world.restore(1, &history.rng.pick(&files));
+            history.note("1 is restored".into());
+        }
+        let mut links = vec![history.rng.pick(&history.world.pairs())];
+        for pair in history.world.pairs() {
+            links.extend([pair].repeat(history.rng.pick(&[0, 1, 4])));
+        }
+        let commands_percent = history.rng.pick(&[10, 30, 50]);
+        let pauses_ms = history.rng.pick(&[[1, 1, 5], [1, 10, 50]]);
+        for _ in 0..history.rng.pick(&[8, 16, 30]) {
+            set_time(&mut history.world, 0);
+            history.world.now_ms += history.rng.pick(&pauses_ms);
+            let at = history.rng.pick(&history.world.numbers());
+            // What region 1 has not sent before its restore would be lost with its files.
+            let step = if history.rng.percent(commands_percent) && (at != 1 || phase >= restored_in) {
+                let step = history.command(at);
+                if history.rng.percent(times_percent) {
+                    set_time(&mut history.world, at);
+                }
+                step
+            } else {
+                let (from, to) = history.rng.pick(&links);
+                history.move_batches(from, to)
+            };
+            history.note(step);
+        }
+    }
+    set_time(&mut history.world, 0);
+    history
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
+    let mut stops = 0;
+    for seed in seeds(1000).chain([118_719, 169_466, 1_051_846, 1_076_778, 1_113_376, 2_131_906, 2_136_844]) {
+        stops += usize::from(expect_all_unless_stopped(add_behind_slow_links(seed)));
     }
     expect_few_stops(stops);
 }
