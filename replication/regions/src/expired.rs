@@ -231,24 +231,6 @@ impl Merge<'_> {
         else {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
-        // A clear has come before the later time, and has taken the value below the increments.
-        // Only a removal as high as that leads to a revival above it.
-        if own.counter.is_some()
-            && own.is_removed_by_expiry()
-            && unsent.item.is_written
-            && other.version >= own.version
-        {
-            (own.version, own.is_written, own.expired) = (unsent.item.version, true, None);
-            own.value.clone_from(&unsent.item.value);
-        }
-        // The same, if this region has refused that clear before it had the value.
-        let written = unsent.item.version.stamp;
-        let has_had_it = written != Stamp::default() && written <= own.changes.of(written.region());
-        if own.is_revived_counter() && !own.is_written && !has_had_it && unsent.item.is_written {
-            own.is_written = true;
-            own.value.clone_from(&unsent.item.value);
-            own.join_counter(&unsent.item);
-        }
         if unsent.item.is_removed_by_expiry() {
             // The counter had expired before, and what that expiry has taken comes back too.
             own.see_forgotten(other, cut);

@@ -41,7 +41,7 @@ impl Merge<'_> {
     }
 
     /// Whether increments alone have made a counter since an expiry: that of this region, or `removal`.
-    pub(crate) fn is_counter_made_anew(&self, key: &[u8], kind: Kind, own: &Item, removal: &Item) -> bool {
+    fn is_counter_made_anew(&self, key: &[u8], kind: Kind, own: &Item, removal: &Item) -> bool {
         let has_no_value = removal.unsent.as_ref().is_some_and(|unsent| unsent.item.is_removed_by_expiry());
         !own.is_written
             && own.is_live()

@@ -380,9 +380,7 @@ impl Item {
         let Some(other) = &other.counter else { return };
         let own = self.counter.get_or_insert_default();
         for (region, total) in other.seen.iter().filter(|(_, total)| total.last <= cut) {
-            // A restored region may have brought an earlier state of the total back.
-            let is_stale = |own: Total| own.last < total.last && total.last <= self.changes.of(region);
-            if own.totals.like(region, total).is_none_or(|own| own.first != total.first || is_stale(own)) {
+            if own.totals.like(region, total).is_none_or(|own| own.first != total.first) {
                 let mut forgotten = Totals::default();
                 forgotten.set(region, total);
                 own.seen.join(&forgotten);

@@ -17,6 +17,7 @@ use crate::wire::Out;
 use crate::{Kind, Region, RegionLedger, RegionSet, Stamp, Write};
 use proto::WallMs;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Some bits of a string, counted from the highest of its first byte.
@@ -30,9 +31,8 @@ pub struct Bits {
 type Name = [u8; 13];
 const CLASSES: u8 = 11;
 const END_MAX: u64 = 1 << 40;
-/// Of other regions' ranges that go along with a string. The others come from their own regions. Choice: a batch has so much room
-/// beside the longest string.
-const ALONG_BYTES_MAX: usize = 32 << 20;
+/// Of other regions' ranges that go along with a string. Choice: a batch has so much room beside the longest string.
+pub(crate) const ALONG_BYTES_MAX: usize = 32 << 20;
 
 /// The longest range of a class.
 fn bits_max(class: u8) -> u64 {
@@ -239,26 +239,36 @@ impl RegionLedger {
 
     /// Writes the ranges in a string's value whose changes do not go along by themselves. A command that removes the value at the
     /// receiver has seen them. Returns the number of records.
-    pub(crate) fn write_ranges_of_others<'a>(
-        &'a self,
-        whole: Address<'a>,
+    pub(crate) fn write_ranges_of_others(
+        &self,
+        whole: Address<'_>,
         origins: RegionSet,
-        out: &mut Out<'a>,
+        out: &mut Out<'_>,
     ) -> usize {
         let Part::Item(kind @ Kind::Whole(_)) = whole.part else { return 0 };
         let Some(state) = self.record(whole).filter(|state| !state.version.is_removed()) else { return 0 };
         let (start, mut count) = (out.len(), 0);
-        let all = self.records.logged_from(address(whole.key, kind, b""));
-        for (range, item) in all {
-            if out.len() - start > ALONG_BYTES_MAX {
-                break;
+        let mut last_left_out = BTreeMap::<Region, Patch<'_>>::new();
+        for patch in self.ranges(whole.key, kind, b"") {
+            let Patch { bits, item } = &patch;
+            if !is_visible(item, &state) || item.changes.iter().any(|(region, _)| origins.contains(region)) {
+                continue;
             }
-            if is_visible(&item, &state) && !item.changes.iter().any(|(region, _)| origins.contains(region)) {
-                out.record(range, &item);
+            let stamp = item.version.stamp;
+            if out.len() - start + bits.bytes().len() <= ALONG_BYTES_MAX {
+                out.record_of_last_key(address(whole.key, kind, &bits.name()), item);
                 count += 1;
+            } else if last_left_out.get(&stamp.region()).is_none_or(|last| last.item.version.stamp < stamp) {
+                last_left_out.insert(stamp.region(), patch);
             }
         }
-        count
+        // Who has seen one bit of a region's last range has seen all its ranges. The rest comes from that region.
+        for patch in last_left_out.values() {
+            let (bit, byte) = patch.part_at(Bits { end: patch.bits.start + 1, ..patch.bits });
+            let item = Item { value: Some(byte.to_vec()), ..patch.item.clone().into_owned() };
+            out.record_of_last_key(address(whole.key, kind, &bit.name()), &item);
+        }
+        count + last_left_out.len()
     }
 
     /// Whether `other` has seen ranges that have made a removed string anew here. `own`: its state here.

@@ -614,7 +614,9 @@ impl Sieve<'_> {
         record: Option<&Item>,
         values: &dyn Values,
     ) {
-        let record = record.map(|record| record.unsent.as_ref().map_or(record, |unsent| &unsent.item));
+        let expired = record.and_then(|record| record.unsent.as_deref());
+        let expired = expired.filter(|unsent| item.born.time() < unsent.at.time());
+        let record = expired.map(|unsent| &unsent.item).or(record);
         // Increments have made it anew since the sender's value ran out.
         if record.is_some_and(|record| item.born > record.born) && self.of(item.born) == Presence::Missing {
             return;
@@ -671,12 +673,7 @@ impl Sieve<'_> {
         for (region, total) in counter.totals.iter() {
             let presence = |stamp| self.settle(self.theirs.lineages.of(region).presence(total.writer, stamp));
             let seen = counter.seen.like(region, total).filter(|seen| seen.first == total.first);
-            // A third region may have forgotten a total that is in the sender's sum.
-            let is_summed = |theirs: &Item| {
-                theirs.is_written && theirs.born <= total.first && theirs.has_taken(total.last)
-            };
-            let is_recorded = theirs
-                .is_some_and(|theirs| theirs.has_total(region, total) && (is_new || !is_summed(theirs)));
+            let is_recorded = theirs.is_some_and(|theirs| theirs.has_total(region, total));
             let is_had = match presence(total.last) {
                 // A counter that is never idle has totals of writers that all have dropped.
                 Presence::Unknown => self.own.lineages.of(region).lacks(total.writer),

@@ -377,9 +377,7 @@ impl Merge<'_> {
                 // A recall takes no increments.
                 own.version = version;
                 own.changes.set(self.write.me, self.write.stamp());
-            } else if self.takes_only_of_former_key(key, kind, own, removal)
-                || !has_run_out && self.is_counter_made_anew(key, kind, own, removal)
-            {
+            } else if self.takes_only_of_former_key(key, kind, own, removal) {
                 return;
             } else {
                 self.write_what_is_taken(kind, own, removal, version);

@@ -269,6 +269,13 @@ impl<'a> Out<'a> {
         self.address(address);
         self.item(item);
     }
+    /// The same with the key of the record before.
+    pub fn record_of_last_key(&mut self, address: Address<'_>, item: &Item) {
+        debug_assert_eq!(self.key, Some(address.key));
+        self.buffer.push(NULL);
+        self.part_of(address);
+        self.item(item);
+    }
     /// The two records of a SET: that of a whole value, and that of the key's expiry time.
     #[inline(always)]
     pub fn replaced(&mut self, address: Address<'a>, stamp: Stamp, value: &[u8], at_ms: Option<i64>) {
@@ -296,6 +303,10 @@ impl<'a> Out<'a> {
     #[inline(always)]
     pub fn address(&mut self, address: Address<'a>) {
         self.key(address.key);
+        self.part_of(address);
+    }
+    #[inline(always)]
+    fn part_of(&mut self, address: Address<'_>) {
         let (part, number) = match address.part {
             Part::Expiry => (EXPIRY, 0),
             Part::Clear(Kind::Whole(number) | Kind::Collection(number)) => (CLEAR, number),

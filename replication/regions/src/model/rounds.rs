@@ -6,6 +6,7 @@ use super::histories::{History, RANGES, WHILE_EXPIRING, seeds};
 use super::table::run_lines;
 use super::world::{World, region};
 use crate::RegionSet;
+use crate::ranges::ALONG_BYTES_MAX;
 
 const RELAY: u8 = 0;
 
@@ -165,6 +166,24 @@ fn a_range_that_arrives_after_its_removal_stays_removed() {
     run_lines(&mut world, 2, "SETRANGE k 2 X");
     exchange(&mut world);
     assert_eq!(world.agreed().text("k"), "\\x00\\x00X");
+}
+
+#[test]
+fn a_range_that_has_come_within_a_whole_value_stays_removed() {
+    for length in [1, ALONG_BYTES_MAX + 1] {
+        let mut world = World::new(3);
+        world.use_writers(1);
+        world.settle(true);
+        run_lines(&mut world, 0, "SET k abc");
+        world.flow(0, 2, RegionSet::default());
+        world.run(2, &format!("SETRANGE k 1 {}", "X".repeat(length)));
+        world.flow(2, 0, RegionSet::default());
+        world.flow(0, 1, RegionSet::default());
+        assert_eq!(world.sites[&1].primary.maps, world.sites[&2].primary.maps);
+        run_lines(&mut world, 1, "DEL k");
+        exchange(&mut world);
+        assert!(world.agreed().0.is_empty(), "{length} bytes");
+    }
 }
 
 #[test]
