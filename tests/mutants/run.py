@@ -193,6 +193,15 @@ MUTANTS = {
     "r14-a-resync-drops-the-expiry-of-a-third-region": (
         "replication/regions/src/rebase.rs", "!is_to_refuse(&item)", "(ON || OLD)",
         "nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region"),
+    "r22-a-long-range-is-not-seen": (
+        "replication/regions/src/ranges.rs", "last_left_out.get(&stamp.region())", "!ON && OLD",
+        "a_range_that_has_come_within_a_whole_value_stays_removed"),
+    "r36-a-needless-full-resync-is-merged": (
+        "replication/regions/src/resync.rs", "needs_keys != resync.full.is_some()", "(OLD && (!ON || needs_keys))",
+        "nothing_is_lost_of_a_counter_that_expires_in_a_restored_region"),
+    "r36-a-new-key-counts-as-an-old-copy": (
+        "replication/regions/src/rebase.rs", "self.of(time.key_made_at()) == Presence::Missing", "!ON && OLD",
+        "nothing_is_lost_of_a_counter_that_expires_in_a_restored_region"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),

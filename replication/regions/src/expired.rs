@@ -231,6 +231,10 @@ impl Merge<'_> {
         else {
             return self.join_unsent(kind, (own, kept), (other, sent));
         };
+        // A full resync has brought only the removal. A merge takes no value that has no stamp.
+        if own.is_only_increments() && unsent.item.version == Version::default() {
+            (own.value, own.is_written) = (unsent.item.value.clone(), unsent.item.is_written);
+        }
         if unsent.item.is_removed_by_expiry() {
             // The counter had expired before, and what that expiry has taken comes back too.
             own.see_forgotten(other, cut);

@@ -159,6 +159,10 @@ impl Progress {
     /// that region may not have been filled again, so the cut must wait for a real one.
     pub fn advance_by_detour(&mut self, region: Region, position: Stamp) {
         if self.has_pending_writer(region) {
+            // It is not reported again, and no later position replaces it if the region is lost.
+            let lineage = self.writers.as_mut().expect("one is pending").lineage(region);
+            lineage.advance(lineage.confirmed, position);
+            self.has_edited_writers = true;
             return;
         }
         let until = self.reports.of(region);

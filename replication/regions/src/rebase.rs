@@ -8,7 +8,7 @@ use crate::evicted::RECALL;
 use crate::expired::Unsent;
 use crate::item::{Counter, Item, Version};
 use crate::ledger::decode_expiry;
-use crate::lineage::{History, Presence, WriterId};
+use crate::lineage::{FIRST_CUT, History, Presence, WriterId};
 use crate::ranges::{time_of, top_of};
 use crate::receive::Merge;
 use crate::records::Records;
@@ -748,7 +748,12 @@ impl Sieve<'_> {
         self.settle(self.theirs.presence(self.own, change))
     }
     fn settle(&self, presence: Presence) -> Presence {
-        if self.yields && presence == Presence::Unknown { Presence::Present } else { presence }
+        match presence {
+            Presence::Unknown if self.yields => Presence::Present,
+            // The sender has forgotten no record yet, so nothing can count twice.
+            Presence::Unknown if self.theirs.cut <= FIRST_CUT => Presence::Missing,
+            known => known,
+        }
     }
 }
 

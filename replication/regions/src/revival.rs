@@ -44,6 +44,10 @@ impl Merge<'_> {
         removal: &Item,
         version: Version,
     ) {
+        // The removal's region has kept nothing of what all regions had. A restored region may lack that.
+        if self.write.ledger.is_pending() && removal.unsent.is_none() {
+            own.join_totals_behind(removal, self.write.ledger.cut());
+        }
         let mut taken = own.as_seen_by(removal);
         let shown = self.write.shown(kind, &taken);
         // Increments on top of an earlier removal stay by themselves.

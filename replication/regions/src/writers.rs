@@ -254,7 +254,10 @@ impl RegionLedger {
         let is_due = self.is_pending() && writers.synced.contains_all(members.others);
         let held = writers.regions_to_hold(members.others);
         for lost in members.lost.iter().filter(has_pending).collect::<RegionSet>().iter() {
-            self.writers_mut().lineage(lost).pending = None;
+            let lineage = self.writers_mut().lineage(lost);
+            lineage.pending = None;
+            let until = lineage.until(lineage.confirmed);
+            self.progress.advance(lost, until);
             self.repeat_changes_of(RegionSet::default().with(lost), members.me);
         }
         self.progress.writers.as_mut().expect("it has them").held = held;

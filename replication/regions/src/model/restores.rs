@@ -403,9 +403,9 @@ fn writers_agree_after_restores_and_copies_in_all_regions() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_evict_and_are_lost() {
-    for seed in
-        seeds(2000).chain([2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226, 906_634, 1_666_025])
-    {
+    for seed in seeds(2000).chain([
+        2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226, 906_634, 1_666_025, 1_703_979, 5_005_249,
+    ]) {
         let mut history = History::new(seed, None);
         history.world.use_writers(seed);
         history.has_sudden_losses = seed % 3 == 0;
@@ -420,7 +420,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
-    for seed in seeds(2000).chain([27_059, 39_873, 50_422, 1_106_714]) {
+    for seed in seeds(2000).chain([27_059, 39_873, 50_422, 1_106_714, 1_663_867, 4_012_374]) {
         let (mut history, mut older) = (History::new(seed, None), Maps::default());
         run_plain(&mut older, "SET older 1");
         for site in history.world.sites.values_mut() {
