@@ -6,6 +6,7 @@
 use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::removal_of;
 use crate::item::{Context, Item, Version};
+use crate::lineage::Presence;
 use crate::receive::Merge;
 use crate::rewritten::Spared;
 use crate::timed::value_ms;
@@ -112,6 +113,14 @@ impl Item {
     /// Whether it has no written value and no removal. A full resync reduces an expired counter of a restored region to that.
     pub(crate) fn is_only_increments(&self) -> bool {
         self.version == Version::default() && !self.is_written
+    }
+
+    /// Whether it has an increment that `other` lacks, and that is later than the write of that.
+    fn has_added_since(&self, other: &Item) -> bool {
+        let Some(counter) = &self.counter else { return false };
+        let mut later = counter.totals.clone();
+        later.retain(|_, total| total.last > other.version.stamp);
+        later.has_more_than(other.counter.as_ref().map(|counter| &counter.totals))
     }
 
     /// Its totals, of which only those that the cut has passed count as seen.
@@ -235,6 +244,10 @@ impl Merge<'_> {
         if own.is_only_increments() && unsent.item.version == Version::default() {
             (own.value, own.is_written) = (unsent.item.value.clone(), unsent.item.is_written);
         }
+        // A restored region may have totals on top of its old value that are in the sum here.
+        if own.is_written {
+            own.see_forgotten(&self.totals_once_had(other), self.write.ledger.cut());
+        }
         if unsent.item.is_removed_by_expiry() {
             // The counter had expired before, and what that expiry has taken comes back too.
             own.see_forgotten(other, cut);
@@ -347,6 +360,18 @@ impl Merge<'_> {
         }
     }
 
+    /// What a removal has seen of the totals that have come here before. Those of a restored region may be new although a cut is above them.
+    fn totals_once_had(&self, removal: &Item) -> Item {
+        let (ledger, mut counter) = (&self.write.ledger, removal.counter.clone());
+        if let Some(counter) = &mut counter {
+            counter.seen.retain(|region, total| {
+                total.writer != ledger.progress.writer()
+                    && ledger.lineage_now(region).presence(total.writer, total.last) != Presence::Missing
+            });
+        }
+        Item { counter, ..Item::default() }
+    }
+
     /// Only a record knows which increments this region has had of a counter that has expired before. A resync leaves only those
     /// of this writer that its sender lacks.
     fn may_have_forgotten(&self, own: &Item, unsent: &Unsent) -> bool {
@@ -368,9 +393,10 @@ impl Merge<'_> {
             return false;
         }
         let due = unsent.at.time();
+        // A counter may have got increments since its first expiry. A write or a sum from before these replaces none of them.
         let is_replaced = own.is_written
-            && own.version.stamp > self.cut()
             && !own.version.is_revived()
+            && !unsent.item.has_added_since(own)
             && value_ms(own.version).is_some_and(|at_ms| at_ms >= due.0);
         let is_gone = match self.write.values.kind(key) {
             Some(own) => own != kind,

@@ -78,7 +78,7 @@ impl Merge<'_> {
         item
     }
 
-    fn unsent_of<'i>(&self, ended: &'i Item) -> Option<&'i Unsent> {
+    pub(crate) fn unsent_of<'i>(&self, ended: &'i Item) -> Option<&'i Unsent> {
         ended.unsent.as_deref().filter(|unsent| unsent.is_news(self.cut()))
     }
 }

@@ -133,7 +133,9 @@ impl RegionLedger {
         }
         // Both may have a state of the same item, and one merge takes only one.
         let mut received = Received { has_written: true, ..Received::default() };
-        for records in [incoming, own_news] {
+        // A key that is kept has only what the slot had before, whatever the sender has settled since.
+        for (records, cut) in [(incoming, history.cut), (own_news, resync.history.cut)] {
+            self.progress.take_cut(cut);
             let mut records = Vec::from_iter(records.iter().map(|(address, item)| (address.get(), item)));
             let more = self.merge(values, me, &mut records, history.cut, now);
             received.conflicts.extend(more.conflicts);
@@ -211,6 +213,9 @@ impl RegionLedger {
         for (address, item) in &mut records {
             let (Address { part, name, .. }, stamp) =
                 (address.get(), self.progress.next_stamp(me, WallMs(0)));
+            if let Some(unsent) = item.unsent.as_mut().filter(|unsent| !unsent.is_news(resync.has_all)) {
+                unsent.last = stamp;
+            }
             let shown = sent.filter(|sent| sent.kind.map(Part::Item) == Some(part));
             let union = match (part, &item.value, shown.and_then(|sent| sent.items.get(name))) {
                 (Part::Item(kind), Some(own), Some(theirs)) if item.version != Version::default() => {

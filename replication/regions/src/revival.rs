@@ -45,7 +45,7 @@ impl Merge<'_> {
         version: Version,
     ) {
         // The removal's region has kept nothing of what all regions had. A restored region may lack that.
-        if self.write.ledger.is_pending() && removal.unsent.is_none() {
+        if self.write.ledger.is_pending() && self.unsent_of(removal).is_none() {
             own.join_totals_behind(removal, self.write.ledger.cut());
         }
         let mut taken = own.as_seen_by(removal);

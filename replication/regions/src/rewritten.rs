@@ -123,7 +123,7 @@ impl Item {
     }
 
     /// Whether `other` has seen increments that this state has on top, or lacks.
-    fn would_lose_to(&self, other: &Item, cut: Stamp) -> bool {
+    pub(crate) fn would_lose_to(&self, other: &Item, cut: Stamp) -> bool {
         let mut all = Item { counter: self.counter.clone(), ..Item::default() };
         all.join_totals_behind(other, cut);
         all.as_seen_by(other).added().is_some()

@@ -602,6 +602,99 @@ fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
     expect_few_stops(stops);
 }
 
+/// The restored region has added before and after its file, and the counter is mostly idle.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
+    let mut stops = 0;
+    for seed in seeds(1000).chain([50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347]) {
+        let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
+        let mut history = History::new(seed, Some(&[command]));
+        history.world = World::new(3);
+        history.world.use_writers(seed);
+        history.command(0);
+        history.world.settle(true);
+        let time_ms = history.rng.pick(&[60, 200]);
+        let set_time =
+            |world: &mut World, at| world.run(at, &format!("EXPIREAT a {}", world.now_ms + time_ms));
+        let go_on = |history: &mut History, writers: &[u8], steps_max: usize, pauses_ms: &[i64]| {
+            for at in writers {
+                if history.rng.percent(50) {
+                    let step = history.command(*at);
+                    if history.rng.percent(70) {
+                        set_time(&mut history.world, *at);
+                    }
+                    history.note(step);
+                }
+            }
+            for _ in 0..history.rng.below(steps_max) {
+                set_time(&mut history.world, 0);
+                history.world.now_ms += history.rng.pick(pauses_ms);
+                let (from, to) = history.rng.pick(&history.world.pairs());
+                let step = history.move_batches(from, to);
+                history.note(step);
+            }
+        };
+        go_on(&mut history, &[0, 1, 2], 40, &[1]);
+        let file = history.world.site(1).primary.clone();
+        go_on(&mut history, &[], 40, if seed % 2 == 0 { &[1] } else { &[10] });
+        go_on(&mut history, &[1, 0, 2], 20, &[1]);
+        history.world.settle(false);
+        go_on(&mut history, &[], 20, &[1]);
+        // The others have all that it has added since its file.
+        let lines = history.world.site(1).primary.lines.clone();
+        history.world.restore(1, &Copy { lines, ..file });
+        history.world.cut(RegionSet::default().with(region(1)));
+        history.note("1 is restored".into());
+        go_on(&mut history, &[], 15, &[10, 30]);
+        go_on(&mut history, &[1, 1, 0, 2], 25, &[10, 30]);
+        history.world.cut(RegionSet::default());
+        let pauses_ms = history.rng.pick(&[[1, 1, 10], [1, 10, 50]]);
+        go_on(&mut history, &[0], 80, &pauses_ms);
+        set_time(&mut history.world, 0);
+        stops += usize::from(expect_all_unless_stopped(history));
+    }
+    expect_few_stops(stops);
+}
+
+/// All regions add to a field and give it a time that is far ahead, before and after their slots get writers.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_field_with_a_time_while_regions_are_upgraded() {
+    for seed in seeds(2000).chain([2422, 3682, 8593]) {
+        let mut history = History::new(seed, Some(&["HINCRBY a f U"]));
+        history.world = World::new(history.rng.pick(&[2, 2, 3]));
+        history.command(0);
+        let steps = history.rng.pick(&[10, 30, 80]);
+        let upgraded_at = [0, steps - 1, history.rng.below(steps)][seed as usize % 3];
+        let commands_percent = history.rng.pick(&[10, 30]);
+        for number in 0..steps {
+            if number == upgraded_at {
+                history.world.use_writers(seed);
+                history.note("the slots get writers".into());
+            }
+            history.world.now_ms += history.rng.pick(&[0, 1, 10]);
+            let (from, to) = history.rng.pick(&history.world.pairs());
+            let step = match history.rng.below(100) {
+                drawn if drawn < commands_percent => {
+                    let step = history.command(from);
+                    history.world.run(from, &format!("HEXPIREAT a f {}", history.world.now_ms + 600_000));
+                    step
+                }
+                ..50 => history.flow(),
+                50 => {
+                    history.world.replicate(from);
+                    history.world.fail_over(from);
+                    format!("failover in {from}")
+                }
+                _ => history.move_batches(from, to),
+            };
+            history.note(step);
+        }
+        assert!(!expect_all_unless_stopped(history));
+    }
+}
+
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn what_a_restored_region_adds_and_lets_expire_is_added_to_a_key_with_a_later_time() {

@@ -57,7 +57,7 @@ impl Merge<'_> {
         // The loser's value may be a sum of the same millisecond (R25).
         let is_sum = version <= winner.version
             && loser.has_seen_more_than(winner)
-            && !winner.has_seen_more_than(loser);
+            && !loser.would_lose_to(winner, self.cut());
         let version =
             if is_sum { Version { reviver: Some(self.write.me), ..winner.version } } else { version };
         let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);
