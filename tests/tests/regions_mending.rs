@@ -1,6 +1,6 @@
 //! A region that has lost data is filled again by the others, and no limit of memory stops a link.
 
-use tests::regions::{self, rest, settle, status, tool, tool_fails, wait_for_link};
+use tests::regions::{self, link, rest, settle, status, tool, tool_fails, wait_for_link};
 use tests::{Cluster, Server, eventually, eventually_or};
 
 pub fn write(server: &Server, lines: &[&str]) {
@@ -117,6 +117,27 @@ fn of_three_regions_that_lose_data_at_once_the_latest_fills_the_others() {
     all.iter_mut().for_each(Server::start_again);
     all_come_to(&all.each_ref(), "SORT {k}set", "0 1 2");
     all_come_to(&all.each_ref(), "GET {k}count", "3");
+}
+
+#[test]
+fn a_restored_region_says_that_its_resync_waits_for_a_third_region() {
+    let [eu, mut us, third] = regions::start(&[]);
+    write(&us, &["SET k 10", "SET {k}other old", "SAVE", "SET {k}other new"]);
+    settle(&[&us], 2);
+    rest(&[&eu, &us, &third]);
+    us.kill();
+    third.freeze();
+    write(&eu, &["PEXPIRE k 1"]);
+    eventually("the key has expired", || eu.run("EXISTS k") == "0");
+    eu.freeze();
+    us.start_again();
+    write(&us, &["EXPIRE k 9000"]);
+    eu.signal(libc::SIGCONT);
+    let says_why = || link(&us, "eu", "last_error").starts_with("1 slots put off its resync");
+    eventually_or("the link says why it waits", says_why, || us.run("REGION STATUS"));
+    assert_eq!([status(&us, "state"), us.run("GET {k}other")], ["mending", "old"]);
+    third.signal(libc::SIGCONT);
+    all_come_to(&[&us, &eu, &third], "MGET k {k}other", "10 new");
 }
 
 #[test]

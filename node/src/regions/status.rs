@@ -100,6 +100,7 @@ fn other<E: Env>(
     let peer: Peer = shared.regions.with_peer(region, |peer| peer.clone());
     let ms_since = |time| now.since(time).as_millis() as u64;
     let stopped = slots_stopped(shared, region);
+    let put_off = shared.regions.data.slots_put_off(region, &each_slot(&own_slots(shared)).collect());
     let state = match () {
         () if !is_primary => "replica",
         () if registry.paused.contains(region) => "paused",
@@ -131,6 +132,10 @@ fn other<E: Env>(
         ],
         last_error: if state == "stopped" {
             stop_text(registry, region, stopped)
+        } else if state == "filling" && put_off > 0 {
+            format!(
+                "{put_off} slots put off its resync until all regions are reachable, since another may have newer values. If one is lost, run 'shoal-cli region forget'"
+            )
         } else if peer.error.is_empty() && peer.has_other_homes {
             "its region-home is not that of this node".into()
         } else {

@@ -121,6 +121,12 @@ impl RegionLedger {
         !self.is_pending() || self.progress.writers.as_ref().is_some_and(|own| own.synced.contains(region))
     }
 
+    /// Whether it has put off this region's full resync until the other regions are heard.
+    pub fn has_put_off(&self, region: Region) -> bool {
+        !self.is_synced_with(region)
+            && self.progress.writers.as_ref().is_some_and(|own| own.held.contains(region))
+    }
+
     /// Puts the cut above the keys that are older than the region, before another region gets them. A copy that has lost them then
     /// lacks something that is settled, and gets a full resync. `keys`: all of the slot, which has some.
     pub fn settle_older_keys(&mut self, members: &Members, keys: impl FnOnce() -> Vec<Vec<u8>>) {

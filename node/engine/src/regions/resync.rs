@@ -318,6 +318,9 @@ fn merge(
     target.0.get_mut().end_run();
     drop(target);
     let is_replaced = taken.is_ok() && resync.is_full();
+    if own.ledger.has_put_off(resync.sender()) {
+        regions.writers.note_mending(resync.sender());
+    }
     conclude(
         regions,
         &members,

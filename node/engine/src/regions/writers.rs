@@ -64,10 +64,15 @@ impl Writers {
         if is_full {
             self.full_resyncs.fetch_add(1, Relaxed);
             self.note_pending(slot);
-            let mut state = lock(&self.state);
-            state.mending = state.mending.with(sender);
+            self.note_mending(sender);
         }
         self.set_stopped(slot, sender, false);
+    }
+
+    /// The region has shown that a slot has lost data.
+    pub fn note_mending(&self, sender: Region) {
+        let mut state = lock(&self.state);
+        state.mending = state.mending.with(sender);
     }
 
     pub fn set_stopped(&self, slot: Slot, other: Region, is_stopped: bool) {
@@ -167,6 +172,16 @@ impl Regions {
             state.mending = state.mending.without(sender);
         }
         false
+    }
+
+    /// How many of some slots have put off a region's full resync until the other regions are heard.
+    pub fn slots_put_off(&self, region: Region, of: &SlotSet) -> usize {
+        if !lock(&self.writers.state).mending.contains(region) {
+            return 0;
+        }
+        let has_put_off =
+            |slot: &Slot| self.cell(*slot).ledger.as_ref().is_some_and(|own| own.ledger.has_put_off(region));
+        self.awaiting_resync(region, of).iter().filter(has_put_off).count()
     }
 
     /// Those of some slots that cannot be merged with a region until an operator has chosen.
