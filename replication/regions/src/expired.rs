@@ -115,11 +115,11 @@ impl Item {
         self.version == Version::default() && !self.is_written
     }
 
-    /// Whether it has an increment that `other` lacks, and that is later than the write of that.
-    fn has_added_since(&self, other: &Item) -> bool {
+    /// Whether it has an increment from this time or later that `other` lacks.
+    fn has_added_since(&self, time: WallMs, other: &Item) -> bool {
         let Some(counter) = &self.counter else { return false };
         let mut later = counter.totals.clone();
-        later.retain(|_, total| total.last > other.version.stamp);
+        later.retain(|_, total| total.last.time() >= time);
         later.has_more_than(other.counter.as_ref().map(|counter| &counter.totals))
     }
 
@@ -393,10 +393,11 @@ impl Merge<'_> {
             return false;
         }
         let due = unsent.at.time();
-        // A counter may have got increments since its first expiry. A write or a sum from before these replaces none of them.
+        // A counter may have got increments since its first expiry. A write or a sum from before its last one replaces none of them.
+        let is_concurrent = unsent.item.has_added_since(due, own) && own.version.stamp < other.edited_at();
         let is_replaced = own.is_written
             && !own.version.is_revived()
-            && !unsent.item.has_added_since(own)
+            && !is_concurrent
             && value_ms(own.version).is_some_and(|at_ms| at_ms >= due.0);
         let is_gone = match self.write.values.kind(key) {
             Some(own) => own != kind,

@@ -93,8 +93,10 @@ impl Merge<'_> {
         let mut own = self.write.ledger.record(address).unwrap_or_default().into_owned();
         // A key that is due is as good as gone.
         let lives = was_here && own_ms.is_none_or(|at_ms| at_ms > now.0.min(sent.key_made_at().time().0));
+        // Both keys are one if the sender's has lived when this one was made.
+        let since = if own.key_made_at() > LONG_AGO { now.min(own.key_made_at().time()) } else { now };
         let is_ahead =
-            sent.is_written && decode_expiry(sent.value.as_deref()).is_none_or(|at_ms| at_ms > now.0);
+            sent.is_written && decode_expiry(sent.value.as_deref()).is_none_or(|at_ms| at_ms > since.0);
         let made_at = match (lives, is_ahead) {
             (false, _) => sent.key_made_at(),
             (true, false) => own.key_made_at(),

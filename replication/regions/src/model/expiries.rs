@@ -537,8 +537,8 @@ fn nothing_is_lost_of_a_counter_that_expires_in_a_restored_region() {
     for seed in seeds(1000).chain([
         2106, 4988, 5297, 6092, 7124, 7594, 12_071, 14_501, 15_053, 15_240, 15_428, 27_670, 30_439, 45_284,
         48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 109_311, 124_614, 142_469, 216_825, 220_778, 221_692,
-        268_453, 276_992, 304_225, 309_070, 314_096, 713_554, 7_021_492, 8_008_657, 8_012_748, 9_048_299,
-        9_070_202, 10_105_776, 12_033_325, 12_140_157,
+        268_453, 276_992, 304_225, 309_070, 314_096, 335_823, 713_554, 7_021_492, 8_008_657, 8_012_748,
+        9_048_299, 9_070_202, 10_105_776, 12_033_325, 12_140_157,
     ]) {
         stops += usize::from(expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, true)));
     }
@@ -607,7 +607,9 @@ fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
     let mut stops = 0;
-    for seed in seeds(1000).chain([50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347]) {
+    for seed in
+        seeds(1000).chain([50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129])
+    {
         let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
         let mut history = History::new(seed, Some(&[command]));
         history.world = World::new(3);
