@@ -376,11 +376,13 @@ impl Merge<'_> {
     /// of this writer that its sender lacks.
     fn may_have_forgotten(&self, own: &Item, unsent: &Unsent) -> bool {
         let (cut, writer) = (self.write.ledger.cut(), self.write.ledger.progress.writer());
+        // A later value that has a part of a total says which part.
+        let has_later_value = unsent.item.is_written && unsent.item.version > own.version;
         let is_unknown = |(region, total): (Region, Total)| {
             total.first <= cut
                 && total.writer != writer
                 && !own.has_total(region, total)
-                && !unsent.item.has_taken(total.last)
+                && !unsent.item.has_taken(if has_later_value { total.first } else { total.last })
         };
         unsent.at <= cut
             && own.changes.of(unsent.at.region()) < unsent.at

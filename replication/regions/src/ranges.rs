@@ -13,6 +13,7 @@ use crate::address::{Address, Part};
 use crate::evicted::RECALL;
 use crate::item::{Item, Version};
 use crate::receive::Merge;
+use crate::region::ByRegion;
 use crate::wire::Out;
 use crate::{Kind, Region, RegionLedger, RegionSet, Stamp, Write};
 use proto::WallMs;
@@ -204,6 +205,16 @@ impl RegionLedger {
         self.ranges(key, kind, b"").map(|patch| patch.item.version.stamp).max().unwrap_or_default()
     }
 
+    /// As [`RegionLedger::last_ranges`], of this string alone.
+    pub(crate) fn last_ranges_of(&self, key: &[u8], kind: Kind) -> Option<ByRegion<Stamp>> {
+        let mut last = None::<ByRegion<Stamp>>;
+        for patch in self.ranges(key, kind, b"").filter(|_| self.has_writers()) {
+            let stamp = patch.item.version.stamp;
+            last.get_or_insert_default().raise(stamp.region(), stamp);
+        }
+        last
+    }
+
     /// Gives a visible range a new stamp, and the bits that its string has now.
     pub(crate) fn write_range_again(&mut self, range: Address<'_>, me: Region) {
         let (Part::Range(number), Some(bits)) = (range.part, Bits::of_name(range.name)) else { return };
@@ -388,11 +399,16 @@ impl Merge<'_> {
         let ledger = &*self.write.ledger;
         let is_old_removal = |item: Cow<'_, Item>| {
             let (time, progress) = (time_of(&item), &ledger.progress);
+            let is_pending =
+                progress.has_pending_writer(time.region()) && time <= progress.positions().of(time.region());
+            let is_forgotten = |patch: Patch<'_>| {
+                is_visible(&patch.item, &item)
+                    && (patch.item.version.stamp..item.made_at()).contains(&self.senders_cut)
+            };
             item.is_removed_by_command()
                 && item.is_written
                 && item.may_be_late()
-                && progress.has_pending_writer(time.region())
-                && time <= progress.positions().of(time.region())
+                && (is_pending || ledger.has_writers() && ledger.ranges(key, kind, b"").any(is_forgotten))
         };
         let is_late = is_late || is_replaced && ledger.record(whole).is_some_and(is_old_removal);
         // In these cases the region that notices writes what it shows.

@@ -373,6 +373,7 @@ impl Merge<'_> {
                     false => stamp,
                 };
                 own.write(Version::written(time), shown, stamp);
+                own.see_ranges(self.write.ledger.last_ranges_of(key, kind).as_ref());
             } else if removal.expired == Some(RECALL) {
                 // A recall takes no increments.
                 own.version = version;

@@ -58,6 +58,15 @@ impl Item {
             .is_some_and(|seen| seen.by_any.iter().any(|(_, stamp)| !other.has_seen_range(stamp)))
     }
 
+    /// Whether no command has written it, but a region that has answered a recall with what ranges have made, and `removal` has seen these.
+    pub(crate) fn has_only_ranges_seen_by(&self, removal: &Item) -> bool {
+        self.seen_ranges.is_some()
+            && self.version.turns == 0
+            && !self.is_lifted()
+            && self.edited.is_some_and(|last| last < self.version.stamp && last <= time_of(removal))
+            && !self.has_seen_more_ranges_than(removal)
+    }
+
     /// This region writes or removes the string. `last`: see [`RegionLedger::last_ranges`].
     pub(crate) fn see_ranges(&mut self, last: Option<&ByRegion<Stamp>>) {
         if let Some(last) = last {

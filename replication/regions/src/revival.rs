@@ -81,10 +81,10 @@ impl Merge<'_> {
 
     /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.
     pub(crate) fn undo_revival(&mut self, own: &mut Item, other: &Item) -> bool {
-        let is_undone = other.version.is_revived()
-            && own.is_removed_by_command()
+        let is_revived = other.version.is_revived() && other.version.is_of_same_write(own.version);
+        let is_undone = own.is_removed_by_command()
             && other.version > own.version
-            && other.version.is_of_same_write(own.version)
+            && (is_revived || other.has_only_ranges_seen_by(own))
             // The revival of a string without a record has the stamp of a cut, which may have passed the command and the ranges since.
             && !(own.is_written && own.made_at() <= other.version.stamp);
         if !is_undone {

@@ -607,8 +607,8 @@ fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
     let mut stops = 0;
-    for seed in
-        seeds(1000).chain([50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129])
+    for seed in seeds(1000)
+        .chain([50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129, 515_905])
     {
         let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
         let mut history = History::new(seed, Some(&[command]));

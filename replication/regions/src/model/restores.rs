@@ -441,7 +441,7 @@ fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
 fn writers_agree_on_strings_with_ranges() {
     for seed in seeds(2000).chain([
         3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781, 1_803_683, 2_001_296,
-        3_021_428,
+        3_021_428, 7_111_747, 7_114_211,
     ]) {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
