@@ -5,13 +5,12 @@
 
 use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::removal_of;
+use crate::forgotten::Forgotten;
 use crate::item::{Context, Item, Version};
-use crate::lineage::Presence;
 use crate::receive::Merge;
 use crate::rewritten::Spared;
 use crate::timed::value_ms;
-use crate::totals::Total;
-use crate::{Kind, Region, Stamp, Write};
+use crate::{Kind, Stamp, Write};
 use proto::WallMs;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -73,11 +72,11 @@ impl Unsent {
         }
     }
 
-    fn add_increments(&mut self, later: &Item, cut: Stamp) {
+    fn add_increments(&mut self, later: &Item, forgotten: Forgotten<'_>) {
         if self.item.is_only_increments() {
-            self.item.join_counter(&later.seen_up_to(cut));
+            self.item.join_counter(&later.seen_up_to(forgotten.cut));
         } else {
-            self.item.join_totals_behind(later, cut);
+            self.item.join_totals_behind(later, forgotten);
         }
         self.item.changes.join(&later.changes);
     }
@@ -88,11 +87,12 @@ impl Unsent {
     }
 
     fn merge(&mut self, other: &Unsent, context: Context<'_>) {
-        if is_made_anew(&other.item, &self.item, context.cut) {
-            self.add_increments(&other.item, context.cut);
-        } else if is_made_anew(&self.item, &other.item, context.cut) {
+        let forgotten = context.forgotten;
+        if is_made_anew(&other.item, &self.item, forgotten.cut) {
+            self.add_increments(&other.item, forgotten);
+        } else if is_made_anew(&self.item, &other.item, forgotten.cut) {
             let later = std::mem::replace(&mut self.item, other.item.clone());
-            self.add_increments(&later, context.cut);
+            self.add_increments(&later, forgotten);
         } else {
             self.merge_state(&other.item, context);
         }
@@ -200,10 +200,11 @@ impl Write<'_> {
         };
         let at = Stamp::default().next(self.me, due_ms.map_or(self.now, WallMs));
         let mut unsent = Box::new(Unsent { at, key_time, last: item.changes.greatest(), item });
+        let forgotten = self.ledger.forgotten_at(cut);
         match earlier {
             // The increments add to all that has expired before.
             Some(mut earlier) if earlier.is_continued_by(&unsent.item) => {
-                earlier.add_increments(&unsent.item, cut);
+                earlier.add_increments(&unsent.item, forgotten);
                 earlier.last = unsent.last;
                 // A later time has brought it back in between.
                 if unsent.item.is_written && unsent.item.born == Stamp::default() {
@@ -211,7 +212,7 @@ impl Write<'_> {
                 }
                 unsent = earlier;
             }
-            Some(earlier) => unsent.merge(&earlier, Context { kind, values: self.values, cut }),
+            Some(earlier) => unsent.merge(&earlier, Context { kind, values: self.values, forgotten }),
             None => {}
         }
         let bytes = unsent.bytes();
@@ -230,10 +231,8 @@ impl Merge<'_> {
         own: &mut Item,
         other: &Item,
     ) -> Option<Box<Unsent>> {
-        let cut = self.cut();
-        own.drop_needless_unsent(cut);
-        let kept = own.unsent.take();
-        let sent = other.unsent.as_deref().filter(|unsent| unsent.is_news(cut));
+        own.drop_needless_unsent(self.cut());
+        let (kept, sent) = (own.unsent.take(), self.unsent_of(other));
         let is_removed = other.is_removed_by_command() && !other.is_live();
         let Some(unsent) =
             sent.filter(|unsent| !is_removed && self.wants(address.key, kind, own, (other, unsent)))
@@ -245,13 +244,12 @@ impl Merge<'_> {
             (own.value, own.is_written) = (unsent.item.value.clone(), unsent.item.is_written);
         }
         // A restored region may have totals on top of its old value that are in the sum here.
-        if own.is_written {
-            own.see_forgotten(&self.totals_once_had(other), self.write.ledger.cut());
+        if own.is_written || unsent.item.is_removed_by_expiry() {
+            own.see_forgotten(other, self.forgotten());
         }
+        // The counter had expired before, and what that expiry has taken comes back too.
         if unsent.item.is_removed_by_expiry() {
-            // The counter had expired before, and what that expiry has taken comes back too.
-            own.see_forgotten(other, cut);
-            own.join_totals_behind(&unsent.item, cut);
+            own.join_totals_behind(&unsent.item, self.forgotten());
         }
         let own_value = own.value.clone().filter(|_| self.has_missed(own, &unsent.item));
         let expired = unsent.item.beside(own);
@@ -360,47 +358,13 @@ impl Merge<'_> {
         }
     }
 
-    /// What a removal has seen of the totals that have come here before. Those of a restored region may be new although a cut is above them.
-    fn totals_once_had(&self, removal: &Item) -> Item {
-        let (ledger, mut counter) = (&self.write.ledger, removal.counter.clone());
-        if let Some(counter) = &mut counter {
-            counter.seen.retain(|region, total| {
-                total.writer != ledger.progress.writer()
-                    && ledger.lineage_now(region).presence(total.writer, total.last) != Presence::Missing
-            });
-        }
-        Item { counter, ..Item::default() }
-    }
-
-    /// Only a record knows which increments this region has had of a counter that has expired before. A resync leaves only those
-    /// of this writer that its sender lacks.
-    fn may_have_forgotten(&self, own: &Item, unsent: &Unsent) -> bool {
-        let (cut, writer) = (self.write.ledger.cut(), self.write.ledger.progress.writer());
-        // A later value that has a part of a total says which part.
-        let has_later_value = unsent.item.is_written && unsent.item.version > own.version;
-        let is_unknown = |(region, total): (Region, Total)| {
-            total.first <= cut
-                && total.writer != writer
-                && !own.has_total(region, total)
-                && !unsent.item.has_taken(if has_later_value { total.first } else { total.last })
-        };
-        unsent.at <= cut
-            && own.changes.of(unsent.at.region()) < unsent.at
-            && unsent.item.counter.as_ref().is_none_or(|counter| counter.totals.iter().any(is_unknown))
-    }
-
     /// Whether this region has prolonged the same key or item that has expired elsewhere.
     fn wants(&self, key: &[u8], kind: Kind, own: &Item, (other, unsent): (&Item, &Unsent)) -> bool {
-        if self.may_have_forgotten(own, unsent) {
-            return false;
-        }
         let due = unsent.at.time();
-        // A counter may have got increments since its first expiry. A write or a sum from before its last one replaces none of them.
-        let is_concurrent = unsent.item.has_added_since(due, own) && own.version.stamp < other.edited_at();
-        let is_replaced = own.is_written
-            && !own.version.is_revived()
-            && !is_concurrent
-            && value_ms(own.version).is_some_and(|at_ms| at_ms >= due.0);
+        // A counter may have got increments since its first expiry. A write or a sum from before them replaces none.
+        let is_later = |at_ms| at_ms >= due.0 && !unsent.item.has_added_since(WallMs(at_ms), own);
+        let is_replaced =
+            own.is_written && !own.version.is_revived() && value_ms(own.version).is_some_and(is_later);
         let is_gone = match self.write.values.kind(key) {
             Some(own) => own != kind,
             None => {

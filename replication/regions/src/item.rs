@@ -3,6 +3,7 @@
 //! An item shows its written value, plus what regions have added to it and no write or removal has seen.
 
 use crate::expired::Unsent;
+use crate::forgotten::Forgotten;
 use crate::lineage::WriterId;
 use crate::region::ByRegion;
 use crate::removed_ranges::SeenRanges;
@@ -92,7 +93,7 @@ impl Counter {
 pub(crate) struct Context<'a> {
     pub kind: Kind,
     pub values: &'a dyn Values,
-    pub cut: Stamp,
+    pub forgotten: Forgotten<'a>,
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -367,24 +368,6 @@ impl Item {
     pub fn join_totals(&mut self, other: &Item) {
         if let Some(other) = &other.counter {
             self.counter.get_or_insert_default().totals.join(&other.totals);
-        }
-    }
-
-    /// The same, but a total that this state has forgotten at a cut is in its value.
-    pub fn join_totals_behind(&mut self, other: &Item, cut: Stamp) {
-        self.see_forgotten(other, cut);
-        self.join_totals(other);
-    }
-    /// Counts the totals of `other` as seen that this state has forgotten at a cut.
-    pub fn see_forgotten(&mut self, other: &Item, cut: Stamp) {
-        let Some(other) = &other.counter else { return };
-        let own = self.counter.get_or_insert_default();
-        for (region, total) in other.seen.iter().filter(|(_, total)| total.last <= cut) {
-            if own.totals.like(region, total).is_none_or(|own| own.first != total.first) {
-                let mut forgotten = Totals::default();
-                forgotten.set(region, total);
-                own.seen.join(&forgotten);
-            }
         }
     }
 

@@ -17,6 +17,7 @@ mod entry;
 mod evicted;
 mod expired;
 mod floors;
+mod forgotten;
 mod hidden;
 mod index;
 mod item;

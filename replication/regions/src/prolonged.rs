@@ -61,7 +61,7 @@ impl Merge<'_> {
             let twice = self.merge_prolonged(address, kind, &item, &expired);
             item = twice.unwrap_or_else(|| self.merge_states(address, kind, item, &expired));
         }
-        item.join_totals_behind(ended, self.cut());
+        item.join_totals_behind(ended, self.forgotten());
         item.changes.join(&ended.changes);
         if item.as_seen_by(ended).added().is_some() {
             item.value = item.value_with_seen_by(ended, self.context(kind));
@@ -73,6 +73,9 @@ impl Merge<'_> {
             let (value, timed) = (item.value.as_deref(), ended.value.as_deref().unwrap_or_default());
             item.value = Some(self.write.values.with_time_of(kind, value, timed));
             item.version = retimed(ended.version.stamp, Some(value_ms(item.version).unwrap_or(0)));
+        }
+        // The region that has the living state may not come to this version by itself.
+        if item.version > living.version {
             item.changes.set(self.write.me, self.write.stamp());
         }
         item

@@ -338,6 +338,8 @@ pub(crate) struct Patched {
     is_replaced: bool,
     /// The batch brings increments that this region did not have, of another value than the ranges have made here.
     is_added_to: bool,
+    /// Bits that the string shows belong to no visible range any more.
+    has_lost_range: bool,
 }
 
 impl Merge<'_> {
@@ -345,6 +347,7 @@ impl Merge<'_> {
     pub(crate) fn patched_strings(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) -> Vec<Patched> {
         let mut strings = Vec::new();
         for kind in strings_of(records) {
+            let has_lost_range = self.replaces_visible_range(key, kind, records);
             let (taken, whole) = (self.take_ranges(key, kind, records), Address::item(key, kind, b""));
             let own = self.write.ledger.record(whole).unwrap_or_default();
             if self.write.is_patched(key, kind, &own) {
@@ -360,17 +363,30 @@ impl Merge<'_> {
                         || sent.counter.is_some()
                         || sent.outranks(&own)
                 });
-                strings.push(Patched { kind, taken, is_replaced, is_added_to });
+                strings.push(Patched { kind, taken, is_replaced, is_added_to, has_lost_range });
             }
         }
         strings
+    }
+
+    /// Whether a visible range gives its record to a later one of the same bits, which a command has seen and so hides.
+    fn replaces_visible_range(&self, key: &[u8], kind: Kind, records: &[(Address<'_>, &Item)]) -> bool {
+        let ledger = &*self.write.ledger;
+        let Some(whole) = ledger.record(Address::item(key, kind, b"")) else { return false };
+        records.iter().any(|(range, sent)| {
+            range.part == address(key, kind, b"").part
+                && whole.hides_range(sent.version.stamp)
+                && ledger
+                    .record(*range)
+                    .is_some_and(|own| own.version < sent.version && is_visible(&own, &whole))
+        })
     }
 
     /// After the items of the key are merged.
     pub(crate) fn show_patched(
         &mut self,
         key: &[u8],
-        Patched { kind, taken, is_replaced, is_added_to }: Patched,
+        Patched { kind, taken, is_replaced, is_added_to, has_lost_range }: Patched,
     ) {
         let whole = Address::item(key, kind, b"");
         let ledger = &*self.write.ledger;
@@ -410,7 +426,8 @@ impl Merge<'_> {
                 && item.may_be_late()
                 && (is_pending || ledger.has_writers() && ledger.ranges(key, kind, b"").any(is_forgotten))
         };
-        let is_late = is_late || is_replaced && ledger.record(whole).is_some_and(is_old_removal);
+        let is_late =
+            is_late || has_lost_range || is_replaced && ledger.record(whole).is_some_and(is_old_removal);
         // In these cases the region that notices writes what it shows.
         match self.write.values.kind(key) == Some(kind) {
             _ if !is_mixed && !is_late => {}

@@ -65,6 +65,9 @@ impl RegionLedger {
             }
         }
         // Nothing is refused from here on.
+        if self.expire_before(resync, values, me, now) {
+            return self.rebase((values, keys), members, (&self.history(members), resync), now);
+        }
         let is_kept = |key: &[u8]| {
             let own = news.get(key).map_or(&[][..], Vec::as_slice);
             (full.lacks(key) || is_prolonged((own, values.kind(key)), sent.get(key))) && !sieve.has_made(own)
@@ -230,7 +233,12 @@ impl RegionLedger {
                 item.write(Version::written(stamp), item.value.clone(), stamp);
             } else {
                 let theirs = sent.and_then(|sent| sent.records.get(&(part, name)));
+                let made_at = item.made_at();
                 self.lifted_version(item.version, theirs.copied(), resync, me).give_to(item, stamp);
+                // A third region's removal is still on its way. It must not seem new to a later resync whose sender has had it.
+                if item.version.is_removed() && made_at.region() != me && made_at > resync.has_all {
+                    item.origin = made_at;
+                }
             }
         }
         records

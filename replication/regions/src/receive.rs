@@ -2,6 +2,7 @@
 
 use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::{RECALL, is_recall};
+use crate::forgotten::Forgotten;
 use crate::item::{Context, Item, Version};
 use crate::ledger::replacement;
 use crate::ranges::time_of;
@@ -126,8 +127,7 @@ impl RegionLedger {
     ) -> Received {
         records.sort_by_key(|(address, _)| address.key);
         let clock = self.progress.clock();
-        let write = self.write(values, me, now);
-        let mut merge = Merge { write, senders_cut, received: Received::default(), expiry_ms: None };
+        let mut merge = Merge::new(self.write(values, me, now), senders_cut);
         records.chunk_by(|a, b| a.0.key == b.0.key).for_each(|records| merge.key(records[0].0.key, records));
         let received = merge.received;
         Received { has_written: self.progress.clock() > clock, ..received }
@@ -145,7 +145,12 @@ pub(crate) struct Merge<'a> {
     pub expiry_ms: Option<i64>,
 }
 
-impl Merge<'_> {
+impl<'a> Merge<'a> {
+    #[inline]
+    pub(crate) fn new(write: Write<'a>, senders_cut: Stamp) -> Merge<'a> {
+        Merge { write, senders_cut, received: Received::default(), expiry_ms: None }
+    }
+
     /// All regions have all changes up to this stamp, as this region or the sender knows.
     #[inline]
     pub(crate) fn cut(&self) -> Stamp {
@@ -153,7 +158,10 @@ impl Merge<'_> {
     }
 
     pub(crate) fn context(&self, kind: Kind) -> Context<'_> {
-        Context { kind, values: &*self.write.values, cut: self.cut() }
+        Context { kind, values: &*self.write.values, forgotten: self.forgotten() }
+    }
+    pub(crate) fn forgotten(&self) -> Forgotten<'_> {
+        self.write.ledger.forgotten_at(self.cut())
     }
 
     fn key(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
@@ -162,12 +170,7 @@ impl Merge<'_> {
         }
         self.write.values.begin_merge(key);
         self.recall_if_evicted(key, records);
-        self.expire_if_made_since(key, records);
-        for (address, item) in records {
-            if let Part::Item(kind) = address.part {
-                self.expire_item_if_due(*address, kind, item);
-            }
-        }
+        self.expire_what_is_made_anew(key, records);
         let kind_before = self.write.values.kind(key);
         if self.replace(key, kind_before, records) {
             return self.write.values.end_merge(key, Cause::Replaced);

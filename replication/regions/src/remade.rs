@@ -8,7 +8,8 @@ use crate::item::{Item, Version};
 use crate::ledger::decode_expiry;
 use crate::ranges::time_of;
 use crate::receive::Merge;
-use crate::{Kind, Stamp, Write};
+use crate::resync::Resync;
+use crate::{Cause, Kind, Region, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
 
 /// Before all stamps, and not the default.
@@ -46,10 +47,46 @@ impl Write<'_> {
     }
 }
 
+impl RegionLedger {
+    /// Before a full resync, which would put this slot's changes of a key that is due onto the sender's new key.
+    /// Returns whether anything has expired.
+    pub(crate) fn expire_before(
+        &mut self,
+        resync: &Resync,
+        values: &mut dyn Values,
+        me: Region,
+        now: WallMs,
+    ) -> bool {
+        let clock = self.progress.clock();
+        let mut records = Vec::from_iter(resync.records.iter().map(|(address, item)| (address.get(), item)));
+        records.retain(|(address, _)| !self.is_settled(address.key));
+        records.sort_by_key(|(address, _)| address.key);
+        let mut merge = Merge::new(self.write(values, me, now), Stamp::default());
+        for of_key in records.chunk_by(|a, b| a.0.key == b.0.key) {
+            let key = of_key[0].0.key;
+            merge.write.values.begin_merge(key);
+            merge.expire_what_is_made_anew(key, of_key);
+            merge.write.values.end_merge(key, Cause::Expired);
+        }
+        self.progress.clock() > clock
+    }
+}
+
 impl Merge<'_> {
-    /// Before the records of a key are merged: removes a key that is due here, if their sender has made it anew since.
+    /// Before the records of a key are merged.
     #[inline]
-    pub(crate) fn expire_if_made_since(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+    pub(crate) fn expire_what_is_made_anew(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
+        self.expire_if_made_since(key, records);
+        for (address, item) in records {
+            if let Part::Item(kind) = address.part {
+                self.expire_item_if_due(*address, kind, item);
+            }
+        }
+    }
+
+    /// Removes a key that is due here, if the sender of its records has made it anew since.
+    #[inline]
+    fn expire_if_made_since(&mut self, key: &[u8], records: &[(Address<'_>, &Item)]) {
         let is_making = |(address, item): &&(Address<'_>, &Item)| {
             address.part == Part::Expiry && item.key_made_at() > LONG_AGO
         };
@@ -71,7 +108,7 @@ impl Merge<'_> {
 
     /// The same for an item with a time of its own, which has run out at the sender.
     #[inline]
-    pub(crate) fn expire_item_if_due(&mut self, address: Address<'_>, kind: Kind, sent: &Item) {
+    fn expire_item_if_due(&mut self, address: Address<'_>, kind: Kind, sent: &Item) {
         if !sent.has_run_out() && sent.born == Stamp::default() || !matches!(kind, Kind::Collection(_)) {
             return;
         }

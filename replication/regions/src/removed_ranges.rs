@@ -58,7 +58,8 @@ impl Item {
             .is_some_and(|seen| seen.by_any.iter().any(|(_, stamp)| !other.has_seen_range(stamp)))
     }
 
-    /// Whether no command has written it, but a region that has answered a recall with what ranges have made, and `removal` has seen these.
+    /// Whether it answers a recall with a string that only ranges have made, and `removal` has seen all these ranges.
+    /// Only such an answer has a version that is later than its last edit.
     pub(crate) fn has_only_ranges_seen_by(&self, removal: &Item) -> bool {
         self.seen_ranges.is_some()
             && self.version.turns == 0

@@ -46,7 +46,7 @@ impl Merge<'_> {
     ) {
         // The removal's region has kept nothing of what all regions had. A restored region may lack that.
         if self.write.ledger.is_pending() && self.unsent_of(removal).is_none() {
-            own.join_totals_behind(removal, self.write.ledger.cut());
+            own.join_totals_behind(removal, self.write.ledger.forgotten_at(self.write.ledger.cut()));
         }
         let mut taken = own.as_seen_by(removal);
         let shown = self.write.shown(kind, &taken);

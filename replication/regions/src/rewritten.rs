@@ -4,6 +4,7 @@
 //! Its version stays, and the region that has done so sends it again. Of two states with one version, that which has seen more counts.
 
 use crate::Stamp;
+use crate::forgotten::Forgotten;
 use crate::item::{Context, Item};
 use crate::timed::{retimed, value_ms};
 use crate::totals::Totals;
@@ -44,7 +45,7 @@ impl Item {
         };
         let is_like = |one: &Item, other: &Item| {
             (one.version, &one.value) == (joined.version, &joined.value)
-                && !one.would_lose_to(other, context.cut)
+                && !one.would_lose_to(other, context.forgotten)
         };
         if is_like(winner, loser) {
             return None;
@@ -64,7 +65,7 @@ impl Item {
             _ if lower.is_removed_by_command() => self.value_with_seen_by(lower, context),
             // `prolonged.rs` has undone an expiry of this very item.
             _ if lower.version.is_removed() || !lower.is_written => self.value.clone(),
-            Ordering::Greater if self.has_missed(lower, context.cut) => {
+            Ordering::Greater if self.has_missed(lower, context.forgotten.cut) => {
                 (version, born) = (later, lower.born);
                 lower.value_beside(self, value_ms(lower.version), context)
             }
@@ -82,7 +83,7 @@ impl Item {
         }
         let value = match lower.version.is_removed() {
             true if spared == Spared::Shown => self.value_with_seen_by(lower, context),
-            false if lower.version == self.version || self.is_unsure_of(lower, context.cut) => {
+            false if lower.version == self.version || self.is_unsure_of(lower, context.forgotten.cut) => {
                 self.same_value(lower, context)
             }
             _ => self.value_beside(lower, None, context),
@@ -96,8 +97,8 @@ impl Item {
         let made_anew_ms = expiries.filter(|at| *at <= self.born.time()).max().map(|at| at.0);
         let own = || self.value_beside(lower, made_anew_ms, context);
         let other = || lower.value_beside(self, made_anew_ms, context);
-        let cut = context.cut;
-        match (self.would_lose_to(lower, cut), lower.would_lose_to(self, cut)) {
+        let (forgotten, cut) = (context.forgotten, context.forgotten.cut);
+        match (self.would_lose_to(lower, forgotten), lower.would_lose_to(self, forgotten)) {
             (true, false) => other(),
             (false, true) => own(),
             _ if self.is_unsure_of(lower, cut) => other(),
@@ -114,18 +115,18 @@ impl Item {
     /// The same with those that it lacks. Increments from before `since_ms` belong to a value that is replaced.
     fn value_beside(&self, other: &Item, since_ms: Option<i64>, context: Context<'_>) -> Option<Vec<u8>> {
         let mut all = self.clone();
-        all.join_totals_behind(other, context.cut);
+        all.join_totals_behind(other, context.forgotten);
         if let Some((own, theirs)) = all.counter.as_mut().zip(other.counter.as_ref()) {
             own.seen.join(&theirs.seen.before(since_ms));
-            own.seen.join(&self.forgotten_in_part(other, context.cut));
+            own.seen.join(&self.forgotten_in_part(other, context.forgotten.cut));
         }
         all.value_with_seen_by(other, context)
     }
 
     /// Whether `other` has seen increments that this state has on top, or lacks.
-    pub(crate) fn would_lose_to(&self, other: &Item, cut: Stamp) -> bool {
+    pub(crate) fn would_lose_to(&self, other: &Item, forgotten: Forgotten<'_>) -> bool {
         let mut all = Item { counter: self.counter.clone(), ..Item::default() };
-        all.join_totals_behind(other, cut);
+        all.join_totals_behind(other, forgotten);
         all.as_seen_by(other).added().is_some()
     }
 

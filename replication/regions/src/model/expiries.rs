@@ -331,7 +331,7 @@ fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
         seeds(3000).chain([
             3321, 121_412, 702_874, 706_028, 708_449, 711_207, 715_189, 723_045, 726_189, 730_521, 736_476,
             751_924, 753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790,
-            1_513_931, 4_000_251, 6_001_515, 6_003_959,
+            1_513_931, 4_000_251, 6_001_515, 6_003_959, 9_343_016,
         ]),
         |seed| add_around_expiry(seed, 2),
     );
@@ -364,6 +364,17 @@ fn a_key_that_is_made_after_a_time_has_passed_gets_neither_that_time_nor_what_ar
             assert_eq!(world.agreed().text("k"), expected, "{line}, and {from} sends first");
         }
     }
+}
+
+#[test]
+fn a_set_gets_no_increments_that_were_due_before_it_and_were_removed_late() {
+    let mut world = World::new(2);
+    world.use_writers(1);
+    world.settle(true);
+    run_lines(&mut world, 1, "INCRBY k 10; EXPIREAT k 50; WAIT; INCRBY k 20; EXPIREAT k 150");
+    run_lines(&mut world, 0, "WAIT; SET k 1 PXAT 900");
+    run_lines(&mut world, 1, "WAIT");
+    assert_eq!(text_at_rest(&mut world), "1 until 900");
 }
 
 #[test]
@@ -607,9 +618,10 @@ fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
     let mut stops = 0;
-    for seed in seeds(1000)
-        .chain([50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129, 515_905])
-    {
+    for seed in seeds(1000).chain([
+        50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129, 515_905, 9_100_643,
+        9_213_383,
+    ]) {
         let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
         let mut history = History::new(seed, Some(&[command]));
         history.world = World::new(3);

@@ -32,7 +32,7 @@ fn exchange(world: &mut World) {
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_while_one_with_old_records_passes_changes_on() {
     let strings = [RANGES, &["DEL K", "DEL K", "INCRBY K N", "INCRBY K N"]].concat();
-    for seed in seeds(3000).chain([3118]) {
+    for seed in seeds(3000).chain([3118, 9_501_388]) {
         let mut history = History::new(seed, (seed % 2 == 0).then_some(&strings[..]));
         if seed % 4 == 0 {
             history.commands.extend(["EXPIREAT K T", "PERSIST K"]);
@@ -82,7 +82,7 @@ fn run_rounds(seed: u64, commands: Option<&[&'static str]>) {
 fn regions_agree_after_each_round_of_commands_and_single_batches() {
     let strings = [RANGES, &["DEL K", "INCRBY K N", "INCRBY K N", "EXPIREAT K T", "PERSIST K"]].concat();
     let rows = [&WHILE_EXPIRING[..], &[WHILE_EXPIRING[0], &strings]].concat();
-    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135, 4_005_490]) {
+    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135, 4_005_490, 9_508_875]) {
         run_rounds(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
     }
 }
@@ -99,8 +99,28 @@ fn regions_agree_after_each_round_of_commands_on_one_counter() {
         [&["SET a U", "INCRBY a N", "INCRBY a N", "INCRBY a N", "EXPIREAT a T"][..], &of_key].concat(),
         [&["ZADD a U x", "ZINCRBY a N x", "ZINCRBY a N x", "ZREM a x", "EXPIREAT a T"][..], &of_key].concat(),
     ];
-    for seed in seeds(2000).chain([1_652_873]) {
+    for seed in seeds(2000).chain([1_652_873, 9_615_993]) {
         run_rounds(seed, Some(&rows[seed as usize % rows.len()]));
+    }
+}
+
+#[test]
+fn regions_agree_when_a_hidden_range_takes_the_record_of_a_visible_one() {
+    for command in ["DEL k", "SET k wxyz"] {
+        let mut world = World::new(4);
+        world.use_writers(1);
+        run_lines(&mut world, 0, "SET k abcd");
+        world.settle(true);
+        run_lines(&mut world, 1, "SETRANGE k 0 A");
+        run_lines(&mut world, 0, "SETRANGE k 0 B");
+        world.flow(0, 3, RegionSet::default());
+        run_lines(&mut world, 3, command);
+        run_lines(&mut world, 2, "DEL k");
+        for from in [1, 3, 0] {
+            world.flow(from, 2, RegionSet::default());
+        }
+        exchange(&mut world);
+        assert!(!world.agreed().text("k").contains('B'), "{command}");
     }
 }
 

@@ -34,7 +34,7 @@ impl Merge<'_> {
         }
         if other.version.is_revived() && !other.version.is_removed() {
             // Its value may have increments that this region has not had.
-            own.join_totals_behind(other, cut);
+            own.join_totals_behind(other, self.forgotten());
         }
         if own.as_seen_by(other).added().is_some() {
             self.write_what_is_taken(kind, own, other, own.version.removed(cut).revived(self.write.me));
@@ -57,7 +57,7 @@ impl Merge<'_> {
         // The loser's value may be a sum of the same millisecond (R25).
         let is_sum = version <= winner.version
             && loser.has_seen_more_than(winner)
-            && !loser.would_lose_to(winner, self.cut());
+            && !loser.would_lose_to(winner, self.forgotten());
         let version =
             if is_sum { Version { reviver: Some(self.write.me), ..winner.version } } else { version };
         let values = loser.value.as_deref().zip(winner.value.as_deref()).filter(|_| version > winner.version);
