@@ -53,9 +53,9 @@ pub(crate) fn admit(context: &ExecContext, session: &Session, spec: &Spec, args:
 /// Refuses a write that no other region would get, or that cannot be kept for one.
 #[cold]
 pub(crate) fn admit_write(context: &ExecContext, spec: &Spec) -> Result<(), Error> {
-    let Some(regions) = context.engine.feed.regions().filter(|_| !spec.has(flag::ADMIN)) else {
-        return Ok(());
-    };
+    // An append-only file goes through all states that the region has had. Clients get LOADING meanwhile.
+    let is_exempt = spec.has(flag::ADMIN) || context.status.is_loading;
+    let Some(regions) = context.engine.feed.regions().filter(|_| !is_exempt) else { return Ok(()) };
     if regions.takes_writes() {
         return if regions.is_ledger_full.load(Relaxed) { Err(LEDGER_FULL) } else { Ok(()) };
     }

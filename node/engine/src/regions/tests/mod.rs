@@ -1,5 +1,6 @@
 //! Regions of one engine each, with a replica, and links that the test works by hand.
 
+mod admission;
 mod around_expiry;
 mod clocks;
 mod every_command;
