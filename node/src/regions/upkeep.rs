@@ -111,8 +111,10 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
             _ => {}
         }
         upkeep.was_serving = is_serving;
-        if looks % LOOKS_PER_COUNT == 0 {
+        if looks % LOOKS_PER_COUNT == 0 || upkeep.limit.is_newly_passed(&shared) {
             upkeep.limit.look(&shared);
+        }
+        if looks % LOOKS_PER_COUNT == 0 {
             caches::count_reads(&shared, &mut upkeep.reads);
             shared.regions.data.tidy_recalls();
         }
