@@ -133,7 +133,7 @@ fn a_restored_region_says_that_its_resync_waits_for_a_third_region() {
     us.start_again();
     write(&us, &["EXPIRE k 9000"]);
     eu.signal(libc::SIGCONT);
-    let says_why = || link(&us, "eu", "last_error").starts_with("1 slots put off its resync");
+    let says_why = || link(&us, "eu", "last_error").starts_with("1 slots wait with the resync from eu");
     eventually_or("the link says why it waits", says_why, || us.run("REGION STATUS"));
     assert_eq!([status(&us, "state"), us.run("GET {k}other")], ["mending", "old"]);
     third.signal(libc::SIGCONT);

@@ -100,7 +100,6 @@ fn other<E: Env>(
     let peer: Peer = shared.regions.with_peer(region, |peer| peer.clone());
     let ms_since = |time| now.since(time).as_millis() as u64;
     let stopped = slots_stopped(shared, region);
-    let put_off = shared.regions.data.slots_put_off(region, &each_slot(&own_slots(shared)).collect());
     let state = match () {
         () if !is_primary => "replica",
         () if registry.paused.contains(region) => "paused",
@@ -132,9 +131,13 @@ fn other<E: Env>(
         ],
         last_error: if state == "stopped" {
             stop_text(registry, region, stopped)
-        } else if state == "filling" && put_off > 0 {
+        } else if state == "filling"
+            && let waiting @ 1.. =
+                shared.regions.data.slots_put_off(region, &each_slot(&own_slots(shared)).collect())
+        {
             format!(
-                "{put_off} slots put off its resync until all regions are reachable, since another may have newer values. If one is lost, run 'shoal-cli region forget'"
+                "{waiting} slots wait with the resync from {} until all regions are reachable, since another one may have newer values. If a region is lost, run 'shoal-cli region forget'",
+                registry.name(region)
             )
         } else if peer.error.is_empty() && peer.has_other_homes {
             "its region-home is not that of this node".into()
