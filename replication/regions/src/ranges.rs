@@ -107,7 +107,7 @@ pub(crate) fn time_of(whole: &Item) -> Stamp {
 fn last_write_of(region: Region, whole: &Item) -> Stamp {
     let has_expired = whole.version.is_removed() && whole.expired.is_some() && !whole.is_written
         || whole.is_removed_by_expiry();
-    if !has_expired && !whole.version.is_revived() {
+    if !has_expired && !whole.version.is_revived() && !whole.is_answer_of_ranges() {
         let edited = whole.edited.map(|last| if last.region() == region { last } else { Stamp::default() });
         edited.unwrap_or(whole.changes.of(region))
     } else if whole.version.stamp.region() == region {

@@ -58,13 +58,17 @@ impl Item {
             .is_some_and(|seen| seen.by_any.iter().any(|(_, stamp)| !other.has_seen_range(stamp)))
     }
 
-    /// Whether it answers a recall with a string that only ranges have made, and `removal` has seen all these ranges.
-    /// Only such an answer has a version that is later than its last edit.
-    pub(crate) fn has_only_ranges_seen_by(&self, removal: &Item) -> bool {
+    /// Whether it answers a recall with a string that only ranges have made. No other write is later than its last edit.
+    pub(crate) fn is_answer_of_ranges(&self) -> bool {
         self.seen_ranges.is_some()
             && self.version.turns == 0
             && !self.is_lifted()
-            && self.edited.is_some_and(|last| last < self.version.stamp && last <= time_of(removal))
+            && self.edited_at() < self.version.stamp
+    }
+    /// Whether it is such an answer, and `removal` has seen all its ranges.
+    pub(crate) fn has_only_ranges_seen_by(&self, removal: &Item) -> bool {
+        self.is_answer_of_ranges()
+            && self.edited_at() <= time_of(removal)
             && !self.has_seen_more_ranges_than(removal)
     }
 

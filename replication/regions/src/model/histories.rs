@@ -520,9 +520,9 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
-    for seed in seeds(3000)
-        .chain([3106, 6502, 6910, 8386, 8446, 8628, 909_620, 1_110_768, 3_001_306, 4_000_478, 7_004_711])
-    {
+    for seed in seeds(3000).chain([
+        3106, 6502, 6910, 8386, 8446, 8628, 909_620, 1_110_768, 3_001_306, 4_000_478, 7_004_711, 10_207_940,
+    ]) {
         let mut history = History::with_one_writer(seed);
         history.world.use_writers(seed);
         history.small = vec![1];

@@ -466,7 +466,7 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn slots_of_an_older_release_get_writers_at_any_moment() {
-    for seed in seeds(4000).chain([400_198, 409_959, 902_575]) {
+    for seed in seeds(4000).chain([400_198, 409_959, 902_575, 10_205_191]) {
         let commands = [None, Some(&["INCRBY a U"][..]), Some(&["SADD a U"][..])][seed as usize % 3];
         let (mut history, has_lapsed, is_mutual) =
             (History::new(seed, commands), seed % 4 >= 2, seed % 4 == 3);

@@ -7,6 +7,7 @@
 //! Invariant: while a region is lapsed, the cut moves only when all other regions have passed on what they have of it, as for R17.
 
 use crate::item::Item;
+use crate::lineage::WriterId;
 use crate::{Members, Positions, Region, RegionLedger, RegionSet};
 use std::cmp::Reverse;
 
@@ -73,7 +74,11 @@ impl RegionLedger {
 impl Item {
     /// Whether its version is that of a sum (R25) of release 0.3.0, which writes sums that a lapsed region has not had.
     pub(crate) fn is_sum_without_writers(&self) -> bool {
-        self.is_written && self.has_taken(self.version.stamp) && !self.has_writers()
+        // Increments since the upgrade may stand on top of it.
+        let mut seen = self.counter.iter().flat_map(|counter| counter.seen.iter());
+        self.is_written
+            && self.has_taken(self.version.stamp)
+            && seen.all(|(_, total)| total.writer == WriterId::default())
     }
 
     /// Whether one of these regions has added to it. It will hand in its total, of which only the rest is new.
