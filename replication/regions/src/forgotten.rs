@@ -25,11 +25,16 @@ impl Forgotten<'_> {
     /// Of a total that the cut has passed.
     fn has_had(self, region: Region, total: Total) -> bool {
         let ledger = self.ledger;
-        if ledger.is_pending() && total.writer == ledger.progress.writer() {
-            return false;
+        if !ledger.has_writers() {
+            return true;
         }
-        !ledger.has_writers()
-            || ledger.lineage_now(region).presence(total.writer, total.last) != Presence::Missing
+        let lineage = ledger.lineage_now(region);
+        match lineage.presence(total.writer, total.last) {
+            Presence::Present => !ledger.is_pending() || total.writer != ledger.progress.writer(),
+            // A writer that the lineage still names has only left a record, or is leaving one now.
+            Presence::Unknown => lineage.lacks(total.writer),
+            Presence::Missing => false,
+        }
     }
 }
 

@@ -22,6 +22,7 @@ mod hidden;
 mod index;
 mod item;
 mod last_set;
+mod late_counters;
 mod ledger;
 mod lineage;
 mod list;

@@ -137,6 +137,11 @@ impl Lineage {
         self.pending.is_none() && theirs.pending == Some(self.confirmed) && theirs.greatest_term > self.term
     }
 
+    /// In the writer's own region: whether any writer after the confirmed one has taken a resync.
+    pub fn has_had_resync(&self) -> bool {
+        self.greatest_term > self.term
+    }
+
     /// The pending writer has had a resync from each region.
     pub fn confirm(&mut self) {
         let Some(id) = self.pending.take() else { return };

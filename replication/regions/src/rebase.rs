@@ -65,7 +65,9 @@ impl RegionLedger {
             }
         }
         // Nothing is refused from here on.
-        if self.expire_before(resync, values, me, now) {
+        let is_lifted = self.lift_late_counters(resync, me);
+        if self.expire_before(resync, values, me, now) || is_lifted {
+            // The records were sifted as they were before.
             return self.rebase((values, keys), members, (&self.history(members), resync), now);
         }
         let is_kept = |key: &[u8]| {

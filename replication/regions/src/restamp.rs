@@ -72,7 +72,7 @@ impl SlotLedger {
     }
 }
 
-fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
+pub(crate) fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) -> Item {
     let mut new = item.clone();
     (new.version.stamp, new.expired) = (renew(item.version.stamp), item.expired.map(&mut *renew));
     (new.origin, new.edited) = (renew(item.origin), item.edited.map(&mut *renew));

@@ -254,6 +254,7 @@ impl RegionLedger {
         let mut records = Vec::from_iter(news.map(|(address, item)| (address.get(), item)));
         self.progress.observe(resync.clock);
         self.lift_late_writes(history, resync, me);
+        self.lift_late_counters(resync, me);
         let received = self.merge(values, me, &mut records, resync.history.cut, now);
         self.repeat_changes_of(RegionSet::default().with(me), me);
         Received { has_written: true, ..received }

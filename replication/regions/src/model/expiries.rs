@@ -613,60 +613,82 @@ fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
     expect_few_stops(stops);
 }
 
-/// The restored region has added before and after its file, and the counter is mostly idle.
+/// The restored region has added before and after its file, and the counter is mostly idle. `skew_ms`: of its clock after the restore.
+fn add_rarely_in_a_restored_region(seed: u64, skew_ms: i64) -> History {
+    let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
+    let mut history = History::new(seed, Some(&[command]));
+    history.world = World::new(3);
+    history.world.use_writers(seed);
+    history.command(0);
+    history.world.settle(true);
+    let time_ms = history.rng.pick(&[60, 200]);
+    let set_time = |world: &mut World, at| world.run(at, &format!("EXPIREAT a {}", world.now_ms + time_ms));
+    let go_on = |history: &mut History, writers: &[u8], steps_max: usize, pauses_ms: &[i64]| {
+        for at in writers {
+            if history.rng.percent(50) {
+                let step = history.command(*at);
+                if history.rng.percent(70) {
+                    set_time(&mut history.world, *at);
+                }
+                history.note(step);
+            }
+        }
+        for _ in 0..history.rng.below(steps_max) {
+            set_time(&mut history.world, 0);
+            history.world.now_ms += history.rng.pick(pauses_ms);
+            let (from, to) = history.rng.pick(&history.world.pairs());
+            let step = history.move_batches(from, to);
+            history.note(step);
+        }
+    };
+    go_on(&mut history, &[0, 1, 2], 40, &[1]);
+    let file = history.world.site(1).primary.clone();
+    go_on(&mut history, &[], 40, if seed % 2 == 0 { &[1] } else { &[10] });
+    go_on(&mut history, &[1, 0, 2], 20, &[1]);
+    history.world.settle(false);
+    go_on(&mut history, &[], 20, &[1]);
+    // The others have all that it has added since its file.
+    let lines = history.world.site(1).primary.lines.clone();
+    history.world.restore(1, &Copy { lines, ..file });
+    history.world.site(1).skew_ms = skew_ms;
+    history.world.cut(RegionSet::default().with(region(1)));
+    history.note("1 is restored".into());
+    go_on(&mut history, &[], 15, &[10, 30]);
+    go_on(&mut history, &[1, 1, 0, 2], 25, &[10, 30]);
+    if skew_ms != 0 && history.rng.percent(50) {
+        history.world.replicate(1);
+        history.world.fail_over(1);
+        history.note("failover in 1".into());
+        go_on(&mut history, &[1], 5, &[10, 30]);
+    }
+    history.world.cut(RegionSet::default());
+    let pauses_ms = history.rng.pick(&[[1, 1, 10], [1, 10, 50]]);
+    go_on(&mut history, &[0], 80, &pauses_ms);
+    set_time(&mut history.world, 0);
+    history
+}
+
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
     let mut stops = 0;
     for seed in seeds(1000).chain([
         50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129, 515_905, 9_100_643,
-        9_213_383,
+        9_213_383, 10_405_142,
     ]) {
-        let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
-        let mut history = History::new(seed, Some(&[command]));
-        history.world = World::new(3);
-        history.world.use_writers(seed);
-        history.command(0);
-        history.world.settle(true);
-        let time_ms = history.rng.pick(&[60, 200]);
-        let set_time =
-            |world: &mut World, at| world.run(at, &format!("EXPIREAT a {}", world.now_ms + time_ms));
-        let go_on = |history: &mut History, writers: &[u8], steps_max: usize, pauses_ms: &[i64]| {
-            for at in writers {
-                if history.rng.percent(50) {
-                    let step = history.command(*at);
-                    if history.rng.percent(70) {
-                        set_time(&mut history.world, *at);
-                    }
-                    history.note(step);
-                }
-            }
-            for _ in 0..history.rng.below(steps_max) {
-                set_time(&mut history.world, 0);
-                history.world.now_ms += history.rng.pick(pauses_ms);
-                let (from, to) = history.rng.pick(&history.world.pairs());
-                let step = history.move_batches(from, to);
-                history.note(step);
-            }
-        };
-        go_on(&mut history, &[0, 1, 2], 40, &[1]);
-        let file = history.world.site(1).primary.clone();
-        go_on(&mut history, &[], 40, if seed % 2 == 0 { &[1] } else { &[10] });
-        go_on(&mut history, &[1, 0, 2], 20, &[1]);
-        history.world.settle(false);
-        go_on(&mut history, &[], 20, &[1]);
-        // The others have all that it has added since its file.
-        let lines = history.world.site(1).primary.lines.clone();
-        history.world.restore(1, &Copy { lines, ..file });
-        history.world.cut(RegionSet::default().with(region(1)));
-        history.note("1 is restored".into());
-        go_on(&mut history, &[], 15, &[10, 30]);
-        go_on(&mut history, &[1, 1, 0, 2], 25, &[10, 30]);
-        history.world.cut(RegionSet::default());
-        let pauses_ms = history.rng.pick(&[[1, 1, 10], [1, 10, 50]]);
-        go_on(&mut history, &[0], 80, &pauses_ms);
-        set_time(&mut history.world, 0);
-        stops += usize::from(expect_all_unless_stopped(history));
+        stops += usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, 0)));
+    }
+    expect_few_stops(stops);
+}
+
+/// Its increments stand below the cut of the others, and below their sums.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_counter_in_a_restored_region_whose_clock_is_behind() {
+    let mut stops = 0;
+    for seed in seeds(1000).chain([8475, 9893]) {
+        let skew_ms = [-1, -30, -100, -300][seed as usize / 3 % 4];
+        stops += usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, skew_ms)));
     }
     expect_few_stops(stops);
 }
