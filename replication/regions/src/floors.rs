@@ -40,6 +40,29 @@ impl Merge<'_> {
         true
     }
 
+    /// Merges an expiry that has floors with an earlier removal by a command. That takes what it has seen, and the floors spare the rest.
+    /// False: that is not the case, and nothing has changed.
+    pub(crate) fn raise_floors(&mut self, own: &mut Item, other: &Item) -> bool {
+        let (expiry, command) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
+        let Some(floors) = expiry.floors() else { return false };
+        if !command.is_removed_by_command() || command.version == expiry.version {
+            return false;
+        }
+        let mut raised = command.counter.as_ref().map(|counter| counter.seen.clone()).unwrap_or_default();
+        raised.retain(|region, total| floors.like(region, total).is_some());
+        raised.join(floors);
+        let (is_new, expired) = (raised != *floors, expiry.expired);
+        own.merge(other);
+        own.expired = expired;
+        own.counter.get_or_insert_default().floors = Some(Box::new(raised));
+        if is_new {
+            // Of two states with one version the lower floors would stay.
+            own.version.turns = own.version.turns.saturating_add(2);
+            own.changes.set(self.write.me, self.write.stamp());
+        }
+        true
+    }
+
     /// Whether increments alone have made a counter since an expiry: that of this region, or `removal`.
     fn is_counter_made_anew(&self, key: &[u8], kind: Kind, own: &Item, removal: &Item) -> bool {
         let has_no_value = removal.unsent.as_ref().is_some_and(|unsent| unsent.item.is_removed_by_expiry());

@@ -306,6 +306,9 @@ impl<'a> Merge<'a> {
         if self.undo_lift(&mut own, other) || self.keep_new_counter(address.key, kind, &mut own, other) {
             return own;
         }
+        if self.raise_floors(&mut own, other) {
+            return own;
+        }
         let is_joined = match self.write.ledger.has_writers() {
             true => self.join_rewritten(address.key, kind, &mut own, other),
             false => self.join_without_writers(kind, &mut own, other),

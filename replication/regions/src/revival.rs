@@ -81,6 +81,15 @@ impl Merge<'_> {
 
     /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.
     pub(crate) fn undo_revival(&mut self, own: &mut Item, other: &Item) -> bool {
+        // Once the answer to a recall is merged with a later command, no region can tell it from a write.
+        if own.is_answer_of_ranges() && other.is_removed_by_command() {
+            let mut removal = Item { unsent: own.unsent.clone(), ..other.clone() };
+            let is_undone = self.undo_revival(&mut removal, own);
+            if is_undone {
+                *own = removal;
+            }
+            return is_undone;
+        }
         let is_revived = other.version.is_revived() && other.version.is_of_same_write(own.version);
         let is_undone = own.is_removed_by_command()
             && other.version > own.version

@@ -522,6 +522,7 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
 fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
     for seed in seeds(3000).chain([
         3106, 6502, 6910, 8386, 8446, 8628, 909_620, 1_110_768, 3_001_306, 4_000_478, 7_004_711, 10_207_940,
+        10_506_440,
     ]) {
         let mut history = History::with_one_writer(seed);
         history.world.use_writers(seed);

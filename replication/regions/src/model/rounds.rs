@@ -99,7 +99,7 @@ fn regions_agree_after_each_round_of_commands_on_one_counter() {
         [&["SET a U", "INCRBY a N", "INCRBY a N", "INCRBY a N", "EXPIREAT a T"][..], &of_key].concat(),
         [&["ZADD a U x", "ZINCRBY a N x", "ZINCRBY a N x", "ZREM a x", "EXPIREAT a T"][..], &of_key].concat(),
     ];
-    for seed in seeds(2000).chain([1_652_873, 9_615_993]) {
+    for seed in seeds(2000).chain([1_652_873, 9_615_993, 10_507_395]) {
         run_rounds(seed, Some(&rows[seed as usize % rows.len()]));
     }
 }
