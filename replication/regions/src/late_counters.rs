@@ -39,7 +39,8 @@ impl RegionLedger {
             }
             let lifted = with_stamps(item, &mut |stamp| renewed.get(&stamp).copied().unwrap_or(stamp));
             for total in lifted.totals_since(start, me) {
-                self.writers_mut().lineage(me).advance(total.writer, total.last);
+                // Another process of that writer may have gone on below these stamps, so no position covers them.
+                self.writers_mut().lineage(me).touch_total(total.writer, total.last);
             }
             self.change(address.get(), |own| *own = lifted);
         }

@@ -78,6 +78,13 @@ impl Progress {
         self.observe(stamp);
         stamp
     }
+    /// The same without the writer's offset, so that it is below the next stamp of the other's region.
+    pub fn least_above(&mut self, me: Region, other: Stamp) -> Stamp {
+        let stamp = if me > other.region() { other.of(me) } else { other.next(me, WallMs(0)) };
+        self.note_made(stamp);
+        self.observe(stamp);
+        stamp
+    }
     pub fn note_made(&mut self, stamp: Stamp) {
         self.least_made = Some(self.least_made.map_or(stamp, |least| least.min(stamp)));
     }

@@ -300,8 +300,8 @@ impl RegionLedger {
         let sent = BTreeMap::from_iter(sent.map(|(address, item)| (address, item.version)));
         for (address, version) in late {
             if let Part::Range(_) = address.get().part {
-                // With a new stamp it would outlast a removal that has seen it.
-                if sent.get(&address) != Some(&version) {
+                // With a new stamp it would outlast a removal that has seen it. Below its cut the sender may have the record alone.
+                if sent.get(&address) != Some(&version) || version.stamp <= resync.history.cut {
                     self.write_range_again(address.get(), me);
                 }
                 continue;
@@ -554,9 +554,10 @@ impl Sieve<'_> {
                     item.version.is_removed() && lives_there && is_by_old_time(&item) && !is_to_refuse(&item)
                 }
             };
-            // The range was put on top of a write that the sender lacks, whose value here has its bits (R22).
+            // The range was put on top of a write, and the sender lacks that write or does not know of that (R22).
+            let is_below = |top| theirs.records.get(&(part, name)).is_some_and(|sent| top_of(sent) < top);
             let is_raised = matches!(part, Part::Range(_))
-                && item.expired.is_some_and(|top| self.of(top) == Presence::Missing);
+                && item.expired.is_some_and(|top| self.of(top) == Presence::Missing || is_below(top));
             let mut unsent = item.unsent.take();
             if let Some(expired) = unsent.take_if(|own| is_void && !theirs.is_made_since(own)) {
                 // It lives on at the sender, so only what it had before the expiry can be news.

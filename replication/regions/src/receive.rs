@@ -372,13 +372,14 @@ impl<'a> Merge<'a> {
             if is_patched {
                 let (shown, stamp) = (self.write.shown(kind, own), self.write.stamp());
                 // It must not win against a later write that has not arrived yet.
-                let last =
-                    self.write.ledger.newest_range(key, kind).max(time_of(own)).max(removal.version.stamp);
-                let time = match self.write.ledger.has_writers() {
-                    true => self.write.ledger.progress.stamp_above(self.write.me, last),
-                    false => stamp,
+                let last = self.write.ledger.newest_range(key, kind).max(time_of(own));
+                let revival = own.version.max(removal.version).revived(self.write.me);
+                let version = match self.write.ledger.has_writers() {
+                    false => Version::written(stamp),
+                    true if last <= revival.stamp => revival,
+                    true => Version::written(self.write.ledger.progress.least_above(self.write.me, last)),
                 };
-                own.write(Version::written(time), shown, stamp);
+                own.write(version, shown, stamp);
                 own.see_ranges(self.write.ledger.last_ranges_of(key, kind).as_ref());
             } else if removal.expired == Some(RECALL) {
                 // A recall takes no increments.
@@ -403,7 +404,9 @@ impl<'a> Merge<'a> {
     ) -> Option<Vec<u8>> {
         let (winner, loser) = if own.version > other.version { (own, other) } else { (other, own) };
         let lost = loser.version.stamp;
-        let (kept, dropped) = winner.value.as_ref().zip(loser.value.as_ref()).filter(|(a, b)| a != b)?;
+        // What ranges have made of a removed string is no write (R22).
+        let dropped = loser.value.as_ref().filter(|_| !loser.version.is_removed());
+        let (kept, dropped) = winner.value.as_ref().zip(dropped).filter(|(a, b)| a != b)?;
         let is_unseen = lost > winner.changes.of(lost.region()).max(self.cut());
         if !is_unseen {
             let lacks_expired = match other.version > own.version {

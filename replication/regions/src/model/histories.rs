@@ -437,7 +437,7 @@ fn a_member_is_there_unless_a_region_has_removed_it() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_see_everything_are_one_plain_server() {
-    for seed in seeds(2000).chain([401_156, 401_204]) {
+    for seed in seeds(2000).chain([401_156, 401_204, 10_724_581]) {
         let (mut history, mut plain) = (History::new(seed, None), Maps::default());
         // Floating-point sums depend on their order.
         history.commands.retain(|command| !command.contains('.'));
@@ -522,7 +522,7 @@ fn what_one_region_writes_alone_is_kept_while_another_evicts() {
 fn what_one_region_writes_alone_is_kept_while_another_recalls_it() {
     for seed in seeds(3000).chain([
         3106, 6502, 6910, 8386, 8446, 8628, 909_620, 1_110_768, 3_001_306, 4_000_478, 7_004_711, 10_207_940,
-        10_506_440,
+        10_506_440, 10_711_595,
     ]) {
         let mut history = History::with_one_writer(seed);
         history.world.use_writers(seed);

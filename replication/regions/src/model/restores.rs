@@ -384,7 +384,10 @@ fn writers_agree_after_one_region_is_restored() {
 fn writers_agree_after_copies_have_spoken() {
     run_all(
         Faults::Copies,
-        &[893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084, 1_103_649, 3_003_141, 9_407_822],
+        &[
+            893, 5121, 7400, 11_420, 34_032, 40_439, 48_410, 56_019, 178_084, 1_103_649, 3_003_141,
+            9_407_822, 10_720_552,
+        ],
     );
 }
 
@@ -420,7 +423,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
-    for seed in seeds(2000).chain([27_059, 39_873, 50_422, 1_106_714, 1_663_867, 4_012_374]) {
+    for seed in seeds(2000).chain([27_059, 39_873, 50_422, 1_106_714, 1_663_867, 4_012_374, 10_722_101]) {
         let (mut history, mut older) = (History::new(seed, None), Maps::default());
         run_plain(&mut older, "SET older 1");
         for site in history.world.sites.values_mut() {
@@ -489,7 +492,7 @@ fn slots_of_an_older_release_get_writers_at_any_moment() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn no_range_is_lost_when_another_region_is_restored() {
-    for seed in seeds(2000).chain([2104, 4831, 5330, 8186]) {
+    for seed in seeds(2000).chain([2104, 4831, 5330, 8186, 10_719_116]) {
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         Story::new(seed, faults, Some(JUDGED_RANGES)).run();
     }
