@@ -5,7 +5,7 @@
 
 use crate::address::{Address, Part};
 use crate::region::ByRegion;
-use crate::{Batch, Positions, Refusal, Region, RegionLedger, Stamp};
+use crate::{Batch, Positions, Refusal, Region, RegionLedger, RegionSet, Stamp};
 use std::collections::BTreeSet;
 
 /// See the module's head. It is not stored.
@@ -20,8 +20,8 @@ pub struct Tenure {
 /// What the slot has told other regions since the start.
 #[derive(Clone, Copy, Debug, Default)]
 enum Told {
-    /// None of its earlier reports is above this stamp.
-    Nothing { reported_max: Stamp },
+    /// None of its earlier reports is above `reported_max`. `heard`: the regions of which it had a position at the start, with this `cut`.
+    Nothing { reported_max: Stamp, heard: RegionSet, cut: Stamp },
     /// No position above the inherited clock.
     #[default]
     Reports,
@@ -41,7 +41,9 @@ struct More {
 
 impl Tenure {
     pub fn new(ledger: &RegionLedger) -> Tenure {
-        let told = Told::Nothing { reported_max: ledger.progress.greatest_shared() };
+        let heard = ledger.progress.positions().iter().map(|(region, _)| region).collect();
+        let told =
+            Told::Nothing { reported_max: ledger.progress.greatest_shared(), heard, cut: ledger.cut() };
         Tenure { inherited: ledger.progress.clock(), told, more: None }
     }
 
@@ -82,6 +84,21 @@ impl Tenure {
     pub fn has_lost(&self, me: Region, theirs: &Positions) -> bool {
         let position = theirs.of.of(me);
         position > self.inherited && !self.has_claimed(position)
+    }
+
+    /// As [`RegionLedger::has_lost_report`], also if that region's first batch has come since the start.
+    #[doc(hidden)]
+    pub fn has_lost_report(
+        &self,
+        ledger: &RegionLedger,
+        me: Region,
+        other: Region,
+        theirs: &Positions,
+    ) -> bool {
+        match self.told {
+            Told::Nothing { heard, cut, .. } => !heard.contains(other) && theirs.has_report_above(cut, me),
+            _ => ledger.has_lost_report(me, other, theirs),
+        }
     }
 
     /// Whether another region has this position from the slot as it is now.
@@ -135,7 +152,7 @@ impl Tenure {
         let position =
             progress.positions().get(batch.from).filter(|own| *own >= progress.cut() && !is_outdated);
         let reported_max = || match self.told {
-            Told::Nothing { reported_max } => reported_max,
+            Told::Nothing { reported_max, .. } => reported_max,
             _ => progress.greatest_shared(),
         };
         if batch.cut > position.unwrap_or_else(reported_max) {

@@ -58,7 +58,7 @@ impl Progress {
             let (own, tenure) = cell.tenure();
             has_lapsed = own.ledger.needs_refill(&members, receiver, &self.positions);
             has_lost = (tenure.has_lost(members.me, &self.positions)
-                || own.ledger.has_lost_report(members.me, receiver, &self.positions))
+                || tenure.has_lost_report(&own.ledger, members.me, receiver, &self.positions))
                 && !own.ledger.awaits_refill(receiver, &self.positions);
         }
         if has_lapsed || has_lost || regions.losses.stage(slot).is_some() {

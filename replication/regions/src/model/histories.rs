@@ -691,7 +691,7 @@ fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn a_region_that_has_lost_data_keeps_its_new_writes_if_its_clock_has_gone_back() {
-    for seed in seeds(3000).chain([4131]) {
+    for seed in seeds(3000).chain([4131, 4_011_475, 7_002_903, 10_406_463, 10_724_735]) {
         let mut history = History::new(seed, Some([&["INCRBY a U"], &["SADD a U"]][seed as usize % 2]));
         if seed % 4 < 2 {
             for at in history.world.numbers() {

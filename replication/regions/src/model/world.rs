@@ -319,7 +319,7 @@ impl World {
         let sources = positions.filter(|(other, _)| !lapsed.contains(region(*other)));
         let (source, positions) = sources.max_by_key(|(_, positions)| positions.of_region(me)).unwrap();
         let lacks = |(number, other): (&u8, &Site)| {
-            ledger.has_lost_report(me, region(*number), &other.primary.slot.ledger.positions(me))
+            site.tenure.has_lost_report(ledger, me, region(*number), &other.primary.slot.ledger.positions(me))
                 || !ledger.lapsed().contains(region(*number))
                     && other.primary.slot.ledger.cut()
                         > ledger.positions(me).of_region(region(*number)).max(ledger.cut())
@@ -406,8 +406,12 @@ impl World {
             let mut bytes = Vec::new();
             receiver.primary.slot.ledger.positions(region(from)).encode(&mut bytes);
             let positions = Positions::decode(&bytes).unwrap();
-            let has_lost_report =
-                sender.primary.slot.ledger.has_lost_report(region(from), region(to), &positions);
+            let has_lost_report = sender.tenure.has_lost_report(
+                &sender.primary.slot.ledger,
+                region(from),
+                region(to),
+                &positions,
+            );
             let has_lost =
                 sender.tenure.has_lost(region(from), &positions) || has_lost_report && !self.has_loss;
             assert!(!has_lost || self.resyncs.is_some(), "a false alarm");

@@ -65,8 +65,7 @@ impl RegionLedger {
 
     /// Whether a region with these positions has a report of this slot, which is from before its first batch of that region.
     pub fn has_lost_report(&self, me: Region, other: Region, theirs: &Positions) -> bool {
-        let has_reported = theirs.reported.0 > self.cut() && theirs.lapsed(me).is_empty();
-        has_reported && self.progress.positions().get(other).is_none()
+        theirs.has_report_above(self.cut(), me) && self.progress.positions().get(other).is_none()
     }
 
     /// The slot has got this ledger from another region. Returns its tenure. `before`: the one that it had.

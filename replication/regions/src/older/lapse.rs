@@ -8,7 +8,7 @@
 
 use crate::item::Item;
 use crate::lineage::WriterId;
-use crate::{Members, Positions, Region, RegionLedger, RegionSet};
+use crate::{Members, Positions, Region, RegionLedger, RegionSet, Stamp};
 use std::cmp::Reverse;
 
 #[doc(hidden)]
@@ -17,6 +17,11 @@ impl Positions {
     pub fn lapsed(&self, asker: Region) -> RegionSet {
         let (until, lapsed) = self.reported;
         if until > self.of.of(asker) { lapsed } else { RegionSet::default() }
+    }
+
+    /// Whether that slot has a report of the region that has asked, which has not lapsed there.
+    pub(crate) fn has_report_above(&self, stamp: Stamp, asker: Region) -> bool {
+        self.reported.0 > stamp && self.lapsed(asker).is_empty()
     }
 }
 
