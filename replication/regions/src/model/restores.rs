@@ -502,7 +502,7 @@ fn no_range_is_lost_when_another_region_is_restored() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn no_range_is_lost_around_a_removal() {
     let commands = [JUDGED_RANGES, JUDGED_RANGES, &["DEL a"]].concat();
-    for seed in seeds(2000).chain([368, 2127, 2494, 6417, 1_801_627, 3_031_962]) {
+    for seed in seeds(2000).chain([368, 2127, 2494, 2817, 6417, 1_801_627, 3_031_962]) {
         Story::new(seed, Faults::Restarts, Some(&commands)).run();
     }
 }
