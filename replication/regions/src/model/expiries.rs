@@ -643,7 +643,7 @@ fn add_rarely_in_a_restored_region(seed: u64, skew_ms: i64) -> History {
     };
     go_on(&mut history, &[0, 1, 2], 40, &[1]);
     let file = history.world.site(1).primary.clone();
-    go_on(&mut history, &[], 40, if seed % 2 == 0 { &[1] } else { &[10] });
+    go_on(&mut history, &[], 40, if seed.is_multiple_of(2) { &[1] } else { &[10] });
     go_on(&mut history, &[1, 0, 2], 20, &[1]);
     history.world.settle(false);
     go_on(&mut history, &[], 20, &[1]);
