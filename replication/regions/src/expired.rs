@@ -266,8 +266,11 @@ impl Merge<'_> {
             let version = own.version.removed(self.write.ledger.cut()).revived(self.write.me);
             self.write_what_is_taken(kind, own, other, version);
         }
-        // The region that has set the time has the last word, unless it may have lost the key.
-        if self.has_set_time(address.key) && !self.write.ledger.is_pending() || unsent.key_time.is_none() {
+        // The region that has set the time has the last word, unless it may have lost the key, or the key has expired by that time too.
+        let lives_on = !other.is_removed_by_expiry() || self.has_prolonged(address.key, other);
+        if self.has_set_time(address.key) && !self.write.ledger.is_pending() && lives_on
+            || unsent.key_time.is_none()
+        {
             kept
         } else {
             self.join_unsent(kind, (own, kept), (other, sent))

@@ -686,7 +686,7 @@ fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_in_a_restored_region_whose_clock_is_behind() {
     let mut stops = 0;
-    for seed in seeds(1000).chain([8475, 9893]) {
+    for seed in seeds(1000).chain([8475, 9893, 11_100_526]) {
         let skew_ms = [-1, -30, -100, -300][seed as usize / 3 % 4];
         stops += usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, skew_ms)));
     }
