@@ -192,7 +192,7 @@ MUTANTS = {
         "no_range_is_lost_around_a_removal"),
     "r14-a-resync-drops-the-expiry-of-a-third-region": (
         "replication/regions/src/rebase.rs", "!is_to_refuse(&item)", "(ON || OLD)",
-        "nothing_is_lost_of_a_key_that_expires_behind_an_emptied_region"),
+        "a_restored_region_passes_on_an_expiry_that_the_sender_of_its_resync_would_refuse"),
     "r22-a-long-range-is-not-seen": (
         "replication/regions/src/ranges.rs", "last_left_out.get(&stamp.region())", "!ON && OLD",
         "a_range_that_has_come_within_a_whole_value_stays_removed"),
@@ -201,7 +201,7 @@ MUTANTS = {
         "nothing_is_lost_of_a_counter_that_expires_in_a_restored_region"),
     "r36-a-new-key-counts-as-an-old-copy": (
         "replication/regions/src/rebase.rs", "self.of(time.key_made_at()) == Presence::Missing", "!ON && OLD",
-        "nothing_is_lost_of_a_counter_that_expires_in_a_restored_region"),
+        "a_key_that_a_restored_region_makes_with_a_time_gets_nothing_that_has_expired_before"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),

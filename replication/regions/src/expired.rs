@@ -74,7 +74,7 @@ impl Unsent {
 
     fn add_increments(&mut self, later: &Item, forgotten: Forgotten<'_>) {
         if self.item.is_only_increments() {
-            self.item.join_counter(&later.seen_up_to(forgotten.cut));
+            self.item.join_counter(&later.seen_if_forgotten(forgotten));
         } else {
             self.item.join_totals_behind(later, forgotten);
         }
@@ -123,11 +123,11 @@ impl Item {
         later.has_more_than(other.counter.as_ref().map(|counter| &counter.totals))
     }
 
-    /// Its totals, of which only those that the cut has passed count as seen.
-    fn seen_up_to(&self, cut: Stamp) -> Item {
+    /// Its totals, of which only those that may be forgotten count as seen.
+    fn seen_if_forgotten(&self, forgotten: Forgotten<'_>) -> Item {
         let mut counter = self.counter.clone();
         if let Some(counter) = &mut counter {
-            counter.seen.retain(|_, total| total.last <= cut);
+            counter.seen.retain(|region, total| forgotten.covers(region, total));
         }
         Item { counter, ..Item::default() }
     }
@@ -366,8 +366,12 @@ impl Merge<'_> {
         let due = unsent.at.time();
         // A counter may have got increments since its first expiry. A write or a sum from before them replaces none.
         let is_later = |at_ms| at_ms >= due.0 && !unsent.item.has_added_since(WallMs(at_ms), own);
-        let is_replaced =
-            own.is_written && !own.version.is_revived() && value_ms(own.version).is_some_and(is_later);
+        // Nor does a sum, or a write below the removal: a restored region's clock may be behind.
+        let is_replaced = own.is_written
+            && !own.version.is_revived()
+            && (own.version >= other.version || !other.version.is_removed())
+            && !own.is_sum()
+            && value_ms(own.version).is_some_and(is_later);
         let is_gone = match self.write.values.kind(key) {
             Some(own) => own != kind,
             None => {

@@ -22,19 +22,17 @@ impl RegionLedger {
 }
 
 impl Forgotten<'_> {
-    /// Of a total that the cut has passed.
-    fn has_had(self, region: Region, total: Total) -> bool {
-        let ledger = self.ledger;
-        if !ledger.has_writers() {
+    /// Whether the slot has had this state of a total, and may have forgotten it.
+    pub fn covers(self, region: Region, total: Total) -> bool {
+        if total.last > self.cut {
+            return false;
+        }
+        if !self.ledger.has_writers() {
             return true;
         }
-        let lineage = ledger.lineage_now(region);
-        match lineage.presence(total.writer, total.last) {
-            Presence::Present => !ledger.is_pending() || total.writer != ledger.progress.writer(),
-            // A writer that the lineage still names has only left a record, or is leaving one now.
-            Presence::Unknown => lineage.lacks(total.writer),
-            Presence::Missing => false,
-        }
+        let lineage = self.ledger.lineage_now(region);
+        lineage.presence(total.writer, total.last) != Presence::Missing
+            && !lineage.awaits_confirmation(total.writer)
     }
 }
 
@@ -51,7 +49,7 @@ impl Item {
         let own = self.counter.get_or_insert_default();
         for (region, total) in other.seen.iter() {
             let is_recorded = own.totals.like(region, total).is_some_and(|own| own.first == total.first);
-            if total.last <= forgotten.cut && !is_recorded && forgotten.has_had(region, total) {
+            if !is_recorded && forgotten.covers(region, total) {
                 let mut seen = Totals::default();
                 seen.set(region, total);
                 own.seen.join(&seen);

@@ -137,6 +137,13 @@ impl Lineage {
         self.pending.is_none() && theirs.pending == Some(self.confirmed) && theirs.greatest_term > self.term
     }
 
+    /// Whether a writer has begun after the confirmed one. No cut has passed its changes, whatever their stamps are.
+    pub fn awaits_confirmation(&self, id: WriterId) -> bool {
+        let is_later =
+            |writer: &Writer| writer.ended_at.is_none() || writer.from > self.start_of(self.confirmed);
+        id != self.confirmed && self.writer(id).is_some_and(is_later)
+    }
+
     /// In the writer's own region: whether any writer after the confirmed one has taken a resync.
     pub fn has_had_resync(&self) -> bool {
         self.greatest_term > self.term

@@ -64,12 +64,12 @@ impl RegionLedger {
                 news.insert(key, own);
             }
         }
-        // Nothing is refused from here on.
         let is_lifted = self.lift_late_counters(resync, me);
         if self.expire_before(resync, values, me, now) || is_lifted {
-            // The records were sifted as they were before.
+            // Some records have changed since they were sifted.
             return self.rebase((values, keys), members, (&self.history(members), resync), now);
         }
+        // Nothing is refused from here on.
         let is_kept = |key: &[u8]| {
             let own = news.get(key).map_or(&[][..], Vec::as_slice);
             (full.lacks(key) || is_prolonged((own, values.kind(key)), sent.get(key))) && !sieve.has_made(own)
@@ -291,6 +291,7 @@ impl RegionLedger {
                 && item.version.reviver.is_none_or(|reviver| {
                     reviver == me || item.version.turns == 0 || item.version.is_retimed()
                 })
+                && history.cut < item.version.stamp
                 && item.version.stamp <= resync.has_all
                 && resync.history.presence(history, item.made_at()) != Presence::Present
         };
@@ -352,7 +353,7 @@ impl Merge<'_> {
         let is_own = ledger.is_pending()
             && item.is_written
             && written.region() == me
-            && written > ledger.writer_start();
+            && written > ledger.writer_start().max(ledger.cut());
         if is_own && item.version < clear.version {
             let stamp = ledger.progress.stamp_above(me, clear.version.stamp);
             item.version.lifted_to(stamp).give_to(item, self.write.stamp());
@@ -554,7 +555,7 @@ impl Sieve<'_> {
                     item.version.is_removed() && lives_there && is_by_old_time(&item) && !is_to_refuse(&item)
                 }
             };
-            // The range was put on top of a write, and the sender lacks that write or does not know of that (R22).
+            // The range stands on top of a write here. The sender lacks that write, or still has the range below it (R22).
             let is_below = |top| theirs.records.get(&(part, name)).is_some_and(|sent| top_of(sent) < top);
             let is_raised = matches!(part, Part::Range(_))
                 && item.expired.is_some_and(|top| self.of(top) == Presence::Missing || is_below(top));
@@ -599,7 +600,14 @@ impl Sieve<'_> {
             && item.seen_ranges.is_some()
             && item.counter.is_none()
             && self.of(time_of(item)) == Presence::Missing;
+        // Two restored regions may revive a counter with an old value. The sender's value stays, and gets their increments.
+        let is_old_revival = item.is_revived_counter()
+            && !item.version.is_retimed()
+            && theirs.items.contains_key(name)
+            && record.is_none_or(|record| !record.version.is_removed())
+            && !self.own.covers(self.theirs);
         let is_new = !is_void
+            && !is_old_revival
             && match self.of_version(item) {
                 // It may stand for increments alone, and would replace those of the sender (R30).
                 Presence::Missing if item.is_sum_without_writers() && !self.yields => return None,

@@ -204,6 +204,8 @@ impl<'a> Merge<'a> {
         {
             if let Part::Item(kind) = address.part {
                 let merged = (address, self.merged(address, kind, item));
+                // Only now, since the merge asks whether the slot has had these totals before.
+                self.write.ledger.note_former_totals(item);
                 by_kind.entry((Some(kind) != kind_before, kind)).or_default().push(merged);
             }
         }
@@ -265,7 +267,6 @@ impl<'a> Merge<'a> {
 
     /// The state of an item here, merged with that from elsewhere.
     fn merged(&mut self, address: Address<'_>, kind: Kind, other: &Item) -> Item {
-        self.write.ledger.note_former_totals(other);
         let mut own = self.write.ledger.state(address, self.write.values);
         if own.is_settled_in(other) {
             own.write_if_made_of_ranges(self.write.me);
@@ -310,7 +311,10 @@ impl<'a> Merge<'a> {
             return own;
         }
         let is_joined = match self.write.ledger.has_writers() {
-            true => self.join_rewritten(address.key, kind, &mut own, other),
+            true => {
+                self.join_rewritten(address.key, kind, &mut own, other)
+                    || self.spare_below_sum(kind, &mut own, other)
+            }
             false => self.join_without_writers(kind, &mut own, other),
         };
         if is_joined {

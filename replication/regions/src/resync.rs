@@ -164,6 +164,9 @@ impl RegionLedger {
         {
             return Err(ResyncRefusal::Outdated);
         }
+        if !yields && let Some(key) = self.undecided_counter(resync, values, members.me) {
+            return Err(ResyncRefusal::Undecided(key));
+        }
         let received = match resync.full {
             Some(_) => self.rebase((values, keys), members, (&history, resync), now)?,
             None => self.merge_partial(values, members.me, (&history, resync), now),

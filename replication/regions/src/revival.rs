@@ -79,6 +79,21 @@ impl Merge<'_> {
         joined.is_some()
     }
 
+    /// Merges a sum with an expiry or a revival below it, which only a restored region can have made (R25). The increments that these have
+    /// taken go into the sum's value. False: that is not the case, and nothing has changed.
+    pub(crate) fn spare_below_sum(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
+        let (sum, lower) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
+        let is_by_time = lower.is_removed_by_expiry() || lower.version.is_revived();
+        if !sum.is_sum() || !is_by_time || !sum.would_lose_to(lower, self.forgotten()) {
+            return false;
+        }
+        let value = sum.value_beside(lower, None, self.context(kind));
+        own.merge(other);
+        (own.version, own.value) = (own.version.removed(Stamp::default()).revived(self.write.me), value);
+        own.changes.set(self.write.me, self.write.stamp());
+        true
+    }
+
     /// Merges `other` if it revives what a command has removed in `own`. False: it does not, and nothing has changed.
     pub(crate) fn undo_revival(&mut self, own: &mut Item, other: &Item) -> bool {
         // Once the answer to a recall is merged with a later command, no region can tell it from a write.

@@ -113,7 +113,12 @@ impl Item {
     }
 
     /// The same with those that it lacks. Increments from before `since_ms` belong to a value that is replaced.
-    fn value_beside(&self, other: &Item, since_ms: Option<i64>, context: Context<'_>) -> Option<Vec<u8>> {
+    pub(crate) fn value_beside(
+        &self,
+        other: &Item,
+        since_ms: Option<i64>,
+        context: Context<'_>,
+    ) -> Option<Vec<u8>> {
         let mut all = self.clone();
         all.join_totals_behind(other, context.forgotten);
         if let Some((own, theirs)) = all.counter.as_mut().zip(other.counter.as_ref()) {

@@ -20,8 +20,14 @@ pub struct Tenure {
 /// What the slot has told other regions since the start.
 #[derive(Clone, Copy, Debug, Default)]
 enum Told {
-    /// None of its earlier reports is above `reported_max`. `heard`: the regions of which it had a position at the start, with this `cut`.
-    Nothing { reported_max: Stamp, heard: RegionSet, cut: Stamp },
+    Nothing {
+        /// None of its earlier reports is above this stamp.
+        reported_max: Stamp,
+        /// The regions of which it had a position at the start.
+        heard: RegionSet,
+        /// Its cut at the start.
+        cut: Stamp,
+    },
     /// No position above the inherited clock.
     #[default]
     Reports,

@@ -332,6 +332,8 @@ fn merge(
     if is_attached && is_replaced {
         piece::push_all(&mut keys.unit, slot, own);
     }
+    // Also after a refusal, since keys may have expired before it.
+    regions.mark_written(slot, members.others);
     let received = match taken {
         Ok(received) => received,
         Err(ResyncRefusal::Outdated) => return Outcome::Outdated,
@@ -344,7 +346,6 @@ fn merge(
     let mut items = resync.sent().into_iter().flat_map(|records| records.items());
     cell.has_streams |= items.any(|item| item.kind == kind_of(storage::Kind::Stream));
     regions.writers.note_resync(slot, resync.sender(), is_replaced);
-    regions.mark_written(slot, members.others);
     regions.count(received, now);
     regions.note_memory(slot, &cell);
     Outcome::Merged

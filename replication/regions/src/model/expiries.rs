@@ -424,6 +424,42 @@ fn a_region_that_starts_from_an_old_file_brings_what_had_expired_unsent() {
     }
 }
 
+/// The first full resync lacks an evicted key, so region 0 sends one too. By then the position of region 2 covers its expiry.
+#[test]
+fn a_restored_region_passes_on_an_expiry_that_the_sender_of_its_resync_would_refuse() {
+    let mut world = World::new(3);
+    world.use_writers(1);
+    world.settle(true);
+    let file = world.site(1).primary.clone();
+    run_lines(&mut world, 0, "SADD k a; EXPIREAT k 50; SET evicted 1");
+    world.settle(true);
+    world.evict(2, "evicted");
+    run_lines(&mut world, 0, "PERSIST k");
+    run_lines(&mut world, 2, "WAIT");
+    world.restore(1, &file);
+    for (from, to) in [[(2, 1), (1, 2)].repeat(4), [(0, 1), (1, 0)].repeat(4)].concat().repeat(3) {
+        world.flow(from, to, (0..3).map(region).collect());
+    }
+    world.recall_all(2);
+    assert_eq!(text_at_rest(&mut world), "a");
+}
+
+#[test]
+fn a_key_that_a_restored_region_makes_with_a_time_gets_nothing_that_has_expired_before() {
+    for (add, expected) in [("INCRBY k", "100"), ("HINCRBY k f", "f=100"), ("SADD k", "100")] {
+        let mut world = World::new(2);
+        world.use_writers(1);
+        world.settle(true);
+        let file = world.site(1).primary.clone();
+        run_lines(&mut world, 0, &format!("{add} 1; EXPIREAT k 50"));
+        world.settle(true);
+        world.restore(1, &file);
+        run_lines(&mut world, 0, &format!("{add} 10; WAIT"));
+        run_lines(&mut world, 1, &format!("{add} 100; EXPIREAT k 900"));
+        assert_eq!(text_at_rest(&mut world), format!("{expected} until 900"));
+    }
+}
+
 /// Region 0 always has a time that is ahead, and the others have the last one that has reached them. `prolong` sets it.
 fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, steps: &[usize]) {
     let mut history = History::new(seed, Some(&[command]));
@@ -614,7 +650,8 @@ fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
 }
 
 /// The restored region has added before and after its file, and the counter is mostly idle. `skew_ms`: of its clock after the restore.
-fn add_rarely_in_a_restored_region(seed: u64, skew_ms: i64) -> History {
+/// `are_two`: region 2 is restored as well, so region 1 may send a resync before it gets one.
+fn add_rarely_in_a_restored_region(seed: u64, skew_ms: i64, are_two: bool) -> History {
     let command = ["INCRBY a U", "INCRBY a U", "HINCRBY a f U"][seed as usize % 3];
     let mut history = History::new(seed, Some(&[command]));
     history.world = World::new(3);
@@ -642,7 +679,7 @@ fn add_rarely_in_a_restored_region(seed: u64, skew_ms: i64) -> History {
         }
     };
     go_on(&mut history, &[0, 1, 2], 40, &[1]);
-    let file = history.world.site(1).primary.clone();
+    let [file, other_file] = [1, 2].map(|at| history.world.site(at).primary.clone());
     go_on(&mut history, &[], 40, if seed.is_multiple_of(2) { &[1] } else { &[10] });
     go_on(&mut history, &[1, 0, 2], 20, &[1]);
     history.world.settle(false);
@@ -651,6 +688,10 @@ fn add_rarely_in_a_restored_region(seed: u64, skew_ms: i64) -> History {
     let lines = history.world.site(1).primary.lines.clone();
     history.world.restore(1, &Copy { lines, ..file });
     history.world.site(1).skew_ms = skew_ms;
+    if are_two {
+        let lines = history.world.site(2).primary.lines.clone();
+        history.world.restore(2, &Copy { lines, ..other_file });
+    }
     history.world.cut(RegionSet::default().with(region(1)));
     history.note("1 is restored".into());
     go_on(&mut history, &[], 15, &[10, 30]);
@@ -676,7 +717,7 @@ fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
         50_328, 103_295, 105_962, 107_737, 112_219, 151_752, 205_531, 229_347, 339_129, 515_905, 9_100_643,
         9_213_383, 10_405_142,
     ]) {
-        stops += usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, 0)));
+        stops += usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, 0, false)));
     }
     expect_few_stops(stops);
 }
@@ -686,11 +727,41 @@ fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_in_a_restored_region_whose_clock_is_behind() {
     let mut stops = 0;
-    for seed in seeds(1000).chain([8475, 9893, 11_100_526]) {
+    for seed in seeds(1000).chain([8475, 9893, 11_100_526, 12_007_519, 12_302_569]) {
         let skew_ms = [-1, -30, -100, -300][seed as usize / 3 % 4];
-        stops += usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, skew_ms)));
+        stops +=
+            usize::from(expect_all_unless_stopped(add_rarely_in_a_restored_region(seed, skew_ms, false)));
     }
     expect_few_stops(stops);
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn nothing_is_lost_of_a_counter_in_two_restored_regions() {
+    let mut stops = 0;
+    for seed in seeds(1000).chain([
+        1547, 2315, 2417, 9416, 12_568, 15_311, 33_537, 42_598, 55_091, 61_133, 89_779, 99_138, 122_852,
+        175_679, 273_797, 285_500, 290_827, 293_501, 486_951,
+    ]) {
+        let skew_ms = [0, -30, -100, -300][seed as usize / 3 % 4];
+        let mut history = add_rarely_in_a_restored_region(seed, skew_ms, true);
+        history.world.settle(true);
+        history.note("all has settled".into());
+        let stopped = std::mem::take(&mut history.world.resyncs().stopped);
+        if stopped.is_empty() {
+            expect_all(&history, history.commands[0]);
+            continue;
+        }
+        stops += 1;
+        for (at, other) in stopped {
+            history.world.yield_to(at.max(other), at.min(other));
+        }
+        history.world.settle(true);
+        assert!(history.world.resyncs().stopped.is_empty(), "the operator's choice has not ended the stop");
+        history.world.agreed();
+    }
+    let histories = seeds(1000).count();
+    assert!(stops <= 6 + histories / 30, "{stops} of {histories} histories need an operator");
 }
 
 /// All regions add to a field and give it a time that is far ahead, before and after their slots get writers.

@@ -437,7 +437,7 @@ fn a_member_is_there_unless_a_region_has_removed_it() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_see_everything_are_one_plain_server() {
-    for seed in seeds(2000).chain([401_156, 401_204, 10_724_581]) {
+    for seed in seeds(2000).chain([401_156, 401_204, 10_724_581, 10_727_720]) {
         let (mut history, mut plain) = (History::new(seed, None), Maps::default());
         // Floating-point sums depend on their order.
         history.commands.retain(|command| !command.contains('.'));

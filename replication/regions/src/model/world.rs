@@ -302,7 +302,8 @@ impl World {
 
     pub fn has_lost_report(&self, at: u8, other: u8) -> bool {
         let theirs = self.sites[&other].primary.slot.ledger.positions(region(at));
-        self.sites[&at].primary.slot.ledger.has_lost_report(region(at), region(other), &theirs)
+        let Site { primary, tenure, .. } = &self.sites[&at];
+        tenure.has_lost_report(&primary.slot.ledger, region(at), region(other), &theirs)
     }
 
     /// A region asks all others for their positions. If it has lost something, it hands in its changes and is filled again.
@@ -319,7 +320,7 @@ impl World {
         let sources = positions.filter(|(other, _)| !lapsed.contains(region(*other)));
         let (source, positions) = sources.max_by_key(|(_, positions)| positions.of_region(me)).unwrap();
         let lacks = |(number, other): (&u8, &Site)| {
-            site.tenure.has_lost_report(ledger, me, region(*number), &other.primary.slot.ledger.positions(me))
+            self.has_lost_report(at, *number)
                 || !ledger.lapsed().contains(region(*number))
                     && other.primary.slot.ledger.cut()
                         > ledger.positions(me).of_region(region(*number)).max(ledger.cut())
