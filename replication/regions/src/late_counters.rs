@@ -22,7 +22,7 @@ impl RegionLedger {
         values: &dyn Values,
         me: Region,
     ) -> Option<Vec<u8>> {
-        if !self.has_had_resync(me) {
+        if !self.has_had_resync(me) || self.progress.writers.as_ref()?.has_yielded {
             return None;
         }
         let may_expire = |(address, item): &(OwnedAddress, Item)| {

@@ -139,9 +139,12 @@ impl Lineage {
 
     /// Whether a writer has begun after the confirmed one. No cut has passed its changes, whatever their stamps are.
     pub fn awaits_confirmation(&self, id: WriterId) -> bool {
-        let is_later =
-            |writer: &Writer| writer.ended_at.is_none() || writer.from > self.start_of(self.confirmed);
-        id != self.confirmed && self.writer(id).is_some_and(is_later)
+        // Another region takes such a writer for a former one when it gets its total, so only its start tells.
+        let is_later = |writer: &Writer| match writer.ended_at {
+            Some(end) => end == Stamp::default() && writer.from > self.start_of(self.confirmed),
+            None => true,
+        };
+        self.pending.is_some() && id != self.confirmed && self.writer(id).is_some_and(is_later)
     }
 
     /// In the writer's own region: whether any writer after the confirmed one has taken a resync.

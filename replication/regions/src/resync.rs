@@ -164,7 +164,7 @@ impl RegionLedger {
         {
             return Err(ResyncRefusal::Outdated);
         }
-        if !yields && let Some(key) = self.undecided_counter(resync, values, members.me) {
+        if let Some(key) = self.undecided_counter(resync, values, members.me) {
             return Err(ResyncRefusal::Undecided(key));
         }
         let received = match resync.full {

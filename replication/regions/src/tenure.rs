@@ -161,7 +161,17 @@ impl Tenure {
             Told::Nothing { reported_max, .. } => reported_max,
             _ => progress.greatest_shared(),
         };
-        if batch.cut > position.unwrap_or_else(reported_max) {
+        // The sender passes on a third region's position, and may have forgotten changes below it that the slot lacks.
+        let skips_changes = |(region, passed_on): (Region, Stamp)| {
+            let own = progress.positions().get(region).filter(|own| *own >= progress.cut());
+            let is_member = !progress.lapsed().contains(region) && !progress.is_given_up(region);
+            region != batch.from
+                && is_member
+                && own.is_some_and(|own| own < batch.cut && batch.cut <= passed_on)
+        };
+        if batch.cut > position.unwrap_or_else(reported_max)
+            || batch.report.as_ref().is_some_and(|report| report.positions.iter().any(skips_changes))
+        {
             return Err(Refusal::Behind);
         }
         if has_lapsed && batch.cut < progress.cut() { Err(Refusal::Gap) } else { Ok(()) }

@@ -31,6 +31,8 @@ pub(crate) struct Writers {
     pub fully_synced: RegionSet,
     /// An operator has chosen the data of these regions wherever the merge cannot decide.
     pub yields_to: RegionSet,
+    /// An operator has begun this writer with such a choice.
+    pub has_yielded: bool,
     /// Their full resyncs have lacked keys of which this slot has copies, which may be old.
     pub lacking: RegionSet,
     /// Those of them that are to send nothing, since they could recall such a copy while a region that is not heard yet has a newer one.
@@ -141,7 +143,8 @@ impl RegionLedger {
     /// The slot is to take the other region's data wherever the merge cannot decide. `id`: of the writer that it begins for this.
     pub fn yield_to(&mut self, me: Region, other: Region, id: WriterId) {
         self.begin_writer(me, id);
-        self.writers_mut().yields_to = RegionSet::default().with(other);
+        let writers = self.writers_mut();
+        (writers.yields_to, writers.has_yielded) = (RegionSet::default().with(other), true);
     }
 
     /// Both copies have writers.
@@ -367,6 +370,7 @@ impl Writers {
             lacks_keys: false,
             fully_synced: none,
             yields_to: none,
+            has_yielded: false,
             lacking: none,
             held: none,
             put_off: BTreeMap::new(),

@@ -469,7 +469,7 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn slots_of_an_older_release_get_writers_at_any_moment() {
-    for seed in seeds(4000).chain([400_198, 409_959, 902_575, 10_205_191]) {
+    for seed in seeds(4000).chain([400_198, 409_959, 902_575, 10_205_191, 12_403_287]) {
         let commands = [None, Some(&["INCRBY a U"][..]), Some(&["SADD a U"][..])][seed as usize % 3];
         let (mut history, has_lapsed, is_mutual) =
             (History::new(seed, commands), seed % 4 >= 2, seed % 4 == 3);
@@ -520,7 +520,8 @@ fn no_range_is_lost_around_a_write_of_the_whole_string() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
     let rows = [&JUDGED[..], &[JUDGED_RANGES]].concat();
-    for seed in seeds(2000).chain([2082, 2455, 5138, 8748, 10_861, 605_198, 703_507]) {
+    for seed in seeds(2000).chain([2082, 2455, 5138, 8748, 10_861, 605_198, 703_507, 12_401_595, 12_402_731])
+    {
         let mut story =
             Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());
         // The judge counts on the last region, which keeps its copy.
