@@ -375,7 +375,10 @@ fn writers_agree_after_restarts_without_a_full_resync_or_an_operator() {
 fn writers_agree_after_one_region_is_restored() {
     run_all(
         Faults::Restores,
-        &[1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367, 121_079, 802_457],
+        &[
+            1228, 5655, 6694, 7331, 7393, 10_817, 11_554, 43_205, 48_274, 52_524, 68_367, 121_079, 802_457,
+            12_604_601,
+        ],
     );
 }
 
