@@ -28,14 +28,14 @@ pub const LONG_DEADLINE: Duration = DEADLINE.saturating_mul(10);
 
 /// Waits until `probe` gives something. Panics with `what` at the deadline.
 pub fn wait_for<T>(what: &str, probe: impl FnMut() -> Option<T>) -> T {
-    poll(probe).unwrap_or_else(|| panic!("waited in vain for {what}"))
+    poll(DEADLINE, probe).unwrap_or_else(|| panic!("waited in vain for {what}"))
 }
 
-fn poll<T>(mut probe: impl FnMut() -> Option<T>) -> Option<T> {
+fn poll<T>(deadline: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
     let started = Instant::now();
     loop {
         let found = probe();
-        if found.is_some() || started.elapsed() > DEADLINE {
+        if found.is_some() || started.elapsed() > deadline {
             return found;
         }
         std::thread::sleep(Duration::from_millis(5));
@@ -47,7 +47,13 @@ pub fn eventually(what: &str, holds: impl FnMut() -> bool) {
     eventually_or(what, holds, String::new);
 }
 
+/// As [`eventually`], for what the server itself puts off for as long as [`DEADLINE`].
+pub fn eventually_after_long(what: &str, mut holds: impl FnMut() -> bool) {
+    poll(LONG_DEADLINE, || holds().then_some(())).unwrap_or_else(|| panic!("never came true: {what}"));
+}
+
 /// As [`eventually`]. `explain` adds to the failure.
 pub fn eventually_or(what: &str, mut holds: impl FnMut() -> bool, explain: impl Fn() -> String) {
-    poll(|| holds().then_some(())).unwrap_or_else(|| panic!("never came true: {what}\n{}", explain()));
+    poll(DEADLINE, || holds().then_some(()))
+        .unwrap_or_else(|| panic!("never came true: {what}\n{}", explain()));
 }

@@ -83,6 +83,27 @@ fn a_promoted_replica_speaks_when_its_primary_follows_it() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn a_promoted_replica_that_has_become_a_copy_speaks_when_its_primary_follows_it() {
+    let ([eu, us], next) = (regions::start(LOGGED), Server::shoal(LOGGED));
+    next.replicate(&eu);
+    next.catch_up(&eu);
+    ["REPLICAOF NO ONE", "INCRBY count 2"].iter().for_each(|line| _ = next.client().ok(line));
+    tests::eventually_after_long("it is a copy", || status(&next, "state") == "copy");
+    assert!(next.run("INCR count").contains("REGION RESUME eu"));
+    // Another replica is no reason to take the region's place.
+    let other = Server::shoal(&[]);
+    other.replicate(&next);
+    other.catch_up(&next);
+    eu.client().ok("INCRBY count 5");
+    settle(&[&eu], 1);
+    assert_eq!([us.run("GET count"), status(&next, "state")], ["5", "copy"]);
+    eu.replicate(&next);
+    eventually("all have both", || [&us, &next, &eu].iter().all(|server| server.run("GET count") == "7"));
+    assert_eq!(next.run("INCR count"), "8");
+}
+
+#[test]
 fn a_former_primary_is_a_copy_until_it_follows_its_successor() {
     let ([mut eu, us], next) = (regions::start(LOGGED), Server::shoal(LOGGED));
     next.replicate(&eu);

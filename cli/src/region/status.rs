@@ -154,7 +154,7 @@ impl Status {
         }
         match state.as_str() {
             "behind" => out.warn("This region lacks changes that the others count on. Let it leave, empty it, and join again."),
-            "copy" => out.warn("This is a copy of the region, which has run elsewhere. `region detach` makes it a plain server. If the other process is gone for good, `region resume` with its own name lets it take that place."),
+            "copy" => out.warn("This is a copy of the region, which has run elsewhere. If the other process is gone or is a replica now, `region resume` with the region's name takes its place. `region detach` leaves the regions for good, and keeps the data."),
             _ => {}
         }
     }

@@ -6,7 +6,8 @@ use super::limit::Limit;
 use super::older::{lapse, mend, upgrade};
 use super::speakers::IS_COPY;
 use super::start::Hold;
-use super::{Task, caches, clock, file, links, messages, positions, registry, status};
+use super::state::Promotion;
+use super::{Task, caches, clock, file, links, membership, messages, positions, registry, status};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::send::Chores;
@@ -43,8 +44,8 @@ struct Upkeep<E: Env> {
     /// The tasks that send published messages.
     messengers: BTreeMap<Region, Task<()>>,
     handing_in: Option<Task<()>>,
-    /// When this single server stopped being a replica, unless a region has accepted it since.
-    replica_at: Option<Mono>,
+    /// Of this single server, unless a region has accepted it since.
+    promotion: Option<Promotion>,
     was_replica: Option<bool>,
     /// A change of the region's phase that is under way.
     deciding: Option<Task<()>>,
@@ -70,7 +71,7 @@ pub async fn run<E: Env>(shared: Arc<Shared<E>>) {
         links: BTreeMap::new(),
         messengers: BTreeMap::new(),
         handing_in: None,
-        replica_at: None,
+        promotion: None,
         was_replica: None,
         deciding: None,
         untidy: SlotSet::default(),
@@ -144,14 +145,14 @@ impl<E: Env> Upkeep<E> {
             return;
         }
         // A server may be a replica for less than the time between two looks.
-        let promoted_at = proto::lock(&shared.regions.promoted_at).take();
+        let promotion = proto::lock(&shared.regions.promotion).take();
         let is_replica = shared.state.is_replica.load(Ordering::Acquire);
-        if promoted_at.is_some() {
-            (self.replica_at, self.was_replica) = (promoted_at, Some(true));
+        if promotion.is_some() {
+            (self.promotion, self.was_replica) = (promotion, Some(true));
         } else if self.was_replica == Some(false)
             && shared.regions.peers().values().flat_map(|peer| peer.links.values()).any(|link| link.is_up)
         {
-            self.replica_at = None;
+            self.promotion = None;
         }
         if self.was_replica.replace(is_replica) != Some(is_replica) {
             let _turn = shared.regions.turn.lock().await;
@@ -165,13 +166,20 @@ impl<E: Env> Upkeep<E> {
     /// Whether another region has said that this is a copy, and no primary before this one can be meant.
     fn is_refused_as_copy(&self) -> bool {
         let now = self.shared.env.now().mono;
-        self.replica_at.is_none_or(|at| now.since(at) > HAND_OVER)
+        self.promotion.as_ref().is_none_or(|promotion| now.since(promotion.at) > HAND_OVER)
             && self
                 .shared
                 .regions
                 .peers()
                 .values()
                 .any(|peer| peer.error.ends_with(IS_COPY) && peer.links.values().all(|link| !link.is_up))
+    }
+
+    /// Whether the primary that this server followed before its promotion has become its replica. It is true once for a promotion.
+    fn has_former_primary_followed(&mut self) -> bool {
+        let follows =
+            |(host, port): &mut (String, u16)| crate::replica::has_replica_at(&self.shared, host, *port);
+        self.promotion.as_mut().is_some_and(|promotion| promotion.former_primary.take_if(follows).is_some())
     }
 
     fn renew_links(&mut self, registry: Option<&Registry>) {
@@ -203,6 +211,11 @@ impl<E: Env> Upkeep<E> {
 
     fn renew_phase(&mut self, registry: &Registry) {
         if self.deciding.as_ref().is_some_and(|task| !task.0.is_finished()) {
+            return;
+        }
+        if registry.is_copy() && self.has_former_primary_followed() {
+            self.deciding =
+                Some(Task::spawn(end_hand_over(self.shared.clone(), registry.own().name.clone())));
             return;
         }
         let (shared, regions) = (self.shared.clone(), &self.shared.regions.data);
@@ -314,6 +327,16 @@ async fn fall_behind<E: Env>(shared: Arc<Shared<E>>, is_copy: bool) {
             "This node must not write for its region any more, and cannot tell its cluster: {why}"
         );
         tokio::time::sleep(LOOK * LOOKS_PER_COUNT as u32).await;
+    }
+}
+
+/// A promoted replica has become a copy because its former primary went on for long. That one speaks for the region no more.
+async fn end_hand_over<E: Env>(shared: Arc<Shared<E>>, name: String) {
+    tracing::info!(
+        "The former primary of region {name} is now a replica of this server, which takes its place"
+    );
+    if let Err(why) = membership::resume(shared, name.clone()).await {
+        tracing::warn!("This server may still be a copy, which REGION RESUME {name} ends: {why}");
     }
 }
 

@@ -31,6 +31,7 @@ pub mod wait;
 
 pub use describe::{Position, ReplicaView};
 pub use peer_version::PeerVersion;
+pub(crate) use role::has_replica_at;
 pub use role::{follow, follow_closed, lead, lead_closed, remember, target};
 pub use state::{Greeting, ReplInfo, ReplicationState, State, SyncRequest, Target};
 pub(crate) use stream_thread::unapplied;

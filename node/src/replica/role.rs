@@ -9,6 +9,7 @@ use super::wait;
 use crate::client::inbox::ClientMessage;
 use crate::client::registry::{Client, Door, state as client_state};
 use crate::env::Env;
+use crate::regions::state::Promotion;
 use crate::shared::Shared;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,6 +45,15 @@ pub fn lead<E: Env>(shared: &Shared<E>) {
 /// The primary that this node follows, if it is a replica and knows.
 pub fn target<E: Env>(shared: &Shared<E>) -> Option<Target> {
     shared.replication.state().target.clone()
+}
+
+/// Whether a replica of this node listens at this address, as INFO names it.
+pub(crate) fn has_replica_at<E: Env>(shared: &Shared<E>, host: &str, port: u16) -> bool {
+    let state = shared.replication.state();
+    state
+        .replicas
+        .values()
+        .any(|replica| replica.ip.eq_ignore_ascii_case(host) && replica.greeting.port == port)
 }
 
 /// As [`follow`], for a caller that holds the global lock exclusively.
@@ -86,7 +96,9 @@ pub fn lead_closed<E: Env>(shared: &Shared<E>) {
         shared.mirror.take_over();
     }
     if state.is_following {
-        *proto::lock(&shared.regions.promoted_at) = Some(shared.env.now().mono);
+        let former_primary = state.target.as_ref().map(|target| (target.host.clone(), target.port));
+        *proto::lock(&shared.regions.promotion) =
+            Some(Promotion { at: shared.env.now().mono, former_primary });
     }
     let replid = new_replid(&shared.env);
     let end = if state.is_following { shared.feed.end() } else { state.loaded_end };

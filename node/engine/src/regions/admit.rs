@@ -62,7 +62,7 @@ pub(crate) fn admit_write(context: &ExecContext, spec: &Spec) -> Result<(), Erro
     let Some(registry) = regions.registry() else { return Ok(()) };
     let name = &registry.own().name;
     Err(Error::Text(match registry.phase {
-        _ if registry.is_copy() => format!("ERR This is a copy of region {name}, and takes no writes. REGION DETACH makes it a plain server with its data"),
+        _ if registry.is_copy() => format!("ERR This is a copy of region {name}, and takes no writes. If the other process is gone or is a replica now, REGION RESUME {name} takes its place. REGION DETACH leaves the regions for good, and keeps the data"),
         Phase::Behind => format!("ERR Region {name} lacks changes that the other regions count on, and takes no writes. See REGION STATUS"),
         phase => format!("TRYAGAIN Region {name} is {}", phase.name()),
     }.into()))

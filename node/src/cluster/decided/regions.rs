@@ -55,7 +55,7 @@ fn log_change(before: Option<&Registry>, after: Option<&Registry>) {
     match after.phase {
         phase if before.is_some_and(|before| before.phase == phase) => {}
         _ if after.is_copy() => tracing::error!(
-            "This is a copy of region {name}, which runs in another process. It takes no writes, and changes nothing in the regions. REGION DETACH makes it a plain server with its data. If the other process is gone for good, REGION RESUME {name} takes its place"
+            "This is a copy of region {name}, which runs in another process. It takes no writes, and changes nothing in the regions. If the other process is gone or is a replica now, REGION RESUME {name} takes its place. REGION DETACH leaves the regions for good, and keeps the data"
         ),
         Phase::Behind => tracing::error!(
             "Region {name} has lost changes that the other regions count on, or they have forgotten it. It takes no writes. To continue alone, send REGION LEAVE. To be a region again, empty it after that and send REGION JOIN"

@@ -56,8 +56,8 @@ pub struct RegionState<S> {
     pub(crate) is_starting: AtomicBool,
     /// Drawn at its first use: see [`speakers::Process`].
     pub(super) run: OnceLock<u64>,
-    /// When this node stopped being a replica, until the upkeep has seen that.
-    pub(crate) promoted_at: Mutex<Option<Mono>>,
+    /// It stands here until the upkeep has seen it.
+    pub(crate) promotion: Mutex<Option<Promotion>>,
     pub(super) speakers: Mutex<Speakers>,
     pub(super) clocks: Mutex<Clocks>,
     pub(super) beats: Mutex<Beats>,
@@ -126,6 +126,13 @@ pub struct LinkState {
     pub acked_until: Mono,
 }
 
+/// This node has stopped being a replica.
+pub(crate) struct Promotion {
+    pub at: Mono,
+    /// Host and port of the primary that it followed.
+    pub former_primary: Option<(String, u16)>,
+}
+
 impl Peer {
     /// After a link has come further.
     pub fn renew_acked(&mut self) {
@@ -155,7 +162,7 @@ impl<S> RegionState<S> {
             is_stopped: Default::default(),
             run: OnceLock::new(),
             is_starting: AtomicBool::default(),
-            promoted_at: Mutex::default(),
+            promotion: Mutex::default(),
             speakers: Mutex::default(),
             clocks: Mutex::default(),
             beats: Mutex::default(),
