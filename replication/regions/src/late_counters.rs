@@ -8,7 +8,7 @@
 
 use crate::address::OwnedAddress;
 use crate::item::Item;
-use crate::lineage::Presence;
+use crate::lineage::{Lineage, Presence};
 use crate::restamp::with_stamps;
 use crate::resync::Resync;
 use crate::totals::Total;
@@ -31,7 +31,7 @@ impl RegionLedger {
         values: &dyn Values,
         me: Region,
     ) -> Option<Vec<u8>> {
-        if self.progress.writers.as_ref()?.has_yielded {
+        if self.has_yielded() {
             return None;
         }
         for LateCounter { address, item, is_only_here } in self.late_counters(resync, resync.history.cut, me)
@@ -69,12 +69,10 @@ impl RegionLedger {
 
     fn late_counters(&self, resync: &Resync, settled: Stamp, me: Region) -> Vec<LateCounter> {
         let (own, theirs) = (self.lineage_now(me), resync.history.lineages.of(me));
-        // The changes above it are those of writers that were never confirmed.
-        let start = own.until(own.confirmed);
         let is_lacked = |total: &Total| theirs.presence(total.writer, total.first) == Presence::Missing;
         let mut late = Vec::new();
-        for (address, item) in self.all_records().take_while(|_| start < settled) {
-            let totals = item.totals_since(start, me);
+        for (address, item) in self.all_records() {
+            let totals = item.unconfirmed_totals(&own, me);
             if totals.iter().any(|total| total.first <= settled) && totals.iter().all(is_lacked) {
                 let is_own = totals.iter().all(|total| total.writer == self.progress.writer());
                 let is_only_here = is_own && !own.has_had_resync();
@@ -112,10 +110,11 @@ impl RegionLedger {
 }
 
 impl Item {
-    /// The totals that a region has begun after a stamp.
-    fn totals_since(&self, start: Stamp, me: Region) -> Vec<Total> {
+    /// The totals of those writers of a region that have begun after its confirmed one.
+    fn unconfirmed_totals(&self, lineage: &Lineage, me: Region) -> Vec<Total> {
         let all = self.counter.iter().flat_map(|counter| counter.totals.iter());
-        all.filter(|(region, total)| *region == me && total.first > start).map(|(_, total)| total).collect()
+        let own = all.filter(|(region, total)| *region == me && lineage.awaits_confirmation(total.writer));
+        own.map(|(_, total)| total).collect()
     }
 
     /// Its stamps, without those that stand for its key's expiry time.

@@ -258,9 +258,39 @@ impl RegionLedger {
         self.progress.observe(resync.clock);
         self.lift_late_writes(history, resync, me);
         self.lift_late_counters(resync, me);
+        let renewed = self.ranges_lost_by_yield(&records, (history, resync), me);
+        records.retain(|(address, _)| !renewed.contains_key(address));
+        records.extend(renewed.iter().map(|(address, range)| (*address, range)));
         let received = self.merge(values, me, &mut records, resync.history.cut, now);
         self.repeat_changes_of(RegionSet::default().with(me), me);
         Received { has_written: true, ..received }
+    }
+
+    /// The ranges of a resync that this slot may have given up, with new stamps. Below the cut they would count as forgotten ones, and
+    /// only their sender would show them.
+    fn ranges_lost_by_yield<'a>(
+        &mut self,
+        records: &[(Address<'a>, &Item)],
+        (history, resync): (&History, &Resync),
+        me: Region,
+    ) -> BTreeMap<Address<'a>, Item> {
+        let mut lost = Vec::new();
+        for (address, item) in records.iter().take_while(|_| self.has_yielded()) {
+            let stamp = item.version.stamp;
+            let is_below_cut = matches!(address.part, Part::Range(_)) && stamp <= history.cut;
+            if is_below_cut
+                && self.record(*address).is_none()
+                && !history.has_for_certain(&resync.history, stamp)
+            {
+                lost.push((stamp, *address, item.value.clone()));
+            }
+        }
+        lost.sort();
+        let mut renewed = BTreeMap::new();
+        for (_, address, bytes) in lost {
+            renewed.insert(address, Item::written(self.progress.next_stamp(me, WallMs(0)), bytes));
+        }
+        renewed
     }
 
     /// The records that other regions can use, in the order of the log.

@@ -184,6 +184,11 @@ impl RegionLedger {
         self.progress.writers.as_mut().expect("a writer has begun")
     }
 
+    /// See [`Writers::has_yielded`].
+    pub(crate) fn has_yielded(&self) -> bool {
+        self.progress.writers.as_ref().is_some_and(|writers| writers.has_yielded)
+    }
+
     /// The changes of this process are above this stamp.
     pub(crate) fn writer_start(&self) -> Stamp {
         let lineage = self.progress.writers.as_ref().map(|writers| writers.lineages.of(writers.me));

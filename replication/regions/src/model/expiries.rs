@@ -730,7 +730,7 @@ fn nothing_is_lost_of_a_counter_that_a_restored_region_rarely_adds_to() {
 fn nothing_is_lost_of_a_counter_in_a_restored_region_whose_clock_is_behind() {
     // Without a failover, and with one.
     let mut stops = [0, 0];
-    for seed in seeds(1000).chain([8475, 9893, 11_100_526, 12_007_519, 12_302_569, 702_971]) {
+    for seed in seeds(1000).chain([8475, 9893, 11_100_526, 12_007_519, 12_302_569, 702_971, 13_009_292]) {
         let skew_ms = [-1, -30, -100, -300][seed as usize / 3 % 4];
         let (history, has_failed_over) = add_rarely_in_a_restored_region(seed, skew_ms, false);
         stops[usize::from(has_failed_over)] += usize::from(expect_all_or_a_stop_that_ends(history));
