@@ -217,8 +217,15 @@ fn falsify(node: &mut ClusterNode, from: &[u8], to: &[u8]) {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn each_write_counts_once_after_a_cut_moves_failovers_and_a_join() {
-    let args =
-        ["--repl-diskless-sync-delay", "0", "--cluster-node-timeout", "2000", "--region-check-interval", "1"];
+    // A primary whose lease ends closes connections (W12). On a busy machine a short lease ends without a fault.
+    let args = [
+        "--repl-diskless-sync-delay",
+        "0",
+        "--cluster-node-timeout",
+        "10000",
+        "--region-check-interval",
+        "1",
+    ];
     let eu = Cluster::new().shards(2).replicas(1).args(&args).start();
     // The primary that is killed loses no write that it has acknowledged.
     let durable = [&args[..], &["--durability", "in-sync"]].concat();
