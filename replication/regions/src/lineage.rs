@@ -228,6 +228,16 @@ impl Lineage {
         self.writer(id).is_none()
     }
 
+    /// Whether `other` has increments of a writer under the stamps that they had before its first resync, and this copy under new ones (R35).
+    /// The region has then started from a file of before that resync, and later from one of after it.
+    pub fn may_have_restamped(&self, other: &Lineage, id: WriterId) -> bool {
+        let Some(theirs) = other.writer(id) else { return false };
+        let earlier = self.writers.iter().take_while(|writer| writer.id != id);
+        let settled = earlier.map(|writer| writer.until.max(writer.touched)).max().unwrap_or_default();
+        let is_late = theirs.until > Stamp::default() && theirs.until <= settled;
+        is_late && theirs.ended_at == Some(Stamp::default()) && self.until(id) > settled
+    }
+
     /// Of a change that a known writer has made.
     pub fn presence(&self, id: WriterId, change: Stamp) -> Presence {
         match self.writer(id) {

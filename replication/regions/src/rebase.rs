@@ -695,7 +695,12 @@ impl Sieve<'_> {
         let mut new = Counter { floors: counter.floors.clone().filter(|_| is_new), ..Counter::default() };
         let mut old = Totals::default();
         for (region, total) in counter.totals.iter() {
-            let presence = |stamp| self.settle(self.theirs.lineages.of(region).presence(total.writer, stamp));
+            let lineage = self.theirs.lineages.of(region);
+            let has_two_stamps = self.own.lineages.of(region).may_have_restamped(&lineage, total.writer);
+            let presence = |stamp| match lineage.presence(total.writer, stamp) {
+                Presence::Missing if has_two_stamps => self.settle(Presence::Unknown),
+                presence => self.settle(presence),
+            };
             let seen = counter.seen.like(region, total).filter(|seen| seen.first == total.first);
             let is_recorded = theirs.is_some_and(|theirs| theirs.has_total(region, total));
             let is_had = match presence(total.last) {
