@@ -680,7 +680,7 @@ fn regions_agree_after_one_has_lost_data() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn a_region_that_has_lost_data_keeps_what_it_has_added_since() {
-    for seed in seeds(3000).chain([4452, 14_247, 17_297, 1_010_027, 12_402_525]) {
+    for seed in seeds(3000).chain([4452, 14_247, 17_297, 1_010_027, 12_402_525, 31_001_254]) {
         let commands = [&["INCRBY a U"], &["SADD a U"]][seed as usize % 2];
         let mut history = History::new(seed, Some(commands));
         history.lose_data();

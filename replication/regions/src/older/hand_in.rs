@@ -138,6 +138,8 @@ impl RegionLedger {
             }
             if is_of_lost_changes {
                 self.keep_only_new_increments(address, &mut item, me);
+            } else {
+                self.mark_inherited_total(address, &mut item, me, position);
             }
             push(address, item);
         }
@@ -367,6 +369,21 @@ impl RegionLedger {
         if self.cut() > self.progress.inherited() {
             self.inherited_totals.clear();
             self.counter_removals.clear();
+        }
+    }
+
+    /// Marks the inherited total as seen if a region with this `position` has had it. That may have forgotten it, and would count it again.
+    fn mark_inherited_total(&self, address: Address<'_>, item: &mut Item, me: Region, position: Stamp) {
+        let Some(&had) = self.inherited_totals.get(&OwnedAddress::new(address)) else { return };
+        // The other region may lack such a write, which would then seem to have replaced these increments.
+        let is_below_increments = self.cut() < item.version.stamp && item.version.stamp <= had.last;
+        if let Some(counter) = &mut item.counter
+            && had.last <= position
+            && !is_below_increments
+            && counter.totals.get(me).is_some_and(|total| total.first == had.first)
+            && counter.seen.get(me).is_none_or(|seen| seen.last < had.last)
+        {
+            counter.seen.set(me, had);
         }
     }
 
