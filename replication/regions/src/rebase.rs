@@ -696,7 +696,7 @@ impl Sieve<'_> {
         let mut old = Totals::default();
         for (region, total) in counter.totals.iter() {
             let lineage = self.theirs.lineages.of(region);
-            let has_two_stamps = self.own.lineages.of(region).may_have_restamped(&lineage, total.writer);
+            let has_two_stamps = self.own.lineages.of(region).may_have_restamped(lineage, total.writer);
             let presence = |stamp| match lineage.presence(total.writer, stamp) {
                 Presence::Missing if has_two_stamps => self.settle(Presence::Unknown),
                 presence => self.settle(presence),
