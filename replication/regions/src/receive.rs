@@ -327,9 +327,11 @@ impl<'a> Merge<'a> {
         let lacks_expired = own.version.is_after_expiry() && other.version.is_after_expiry();
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
         let has_removed_more = self.write.ledger.shows_ranges_seen_by(address.key, kind, &own, other);
+        let recalled_at = own.recalled_at();
         own.merge(other);
         own.expired = overtaken.or(own.expired);
-        let is_later = time_of(&own) > time && other.version != Version::default();
+        let is_later =
+            time_of(&own) > time && other.version != Version::default() || own.recalled_at() > recalled_at;
         if own.version.is_removed() && (is_later || has_removed_more) {
             // Ranges may have made it anew since an earlier removal (R22).
             (own.value, own.is_written) = (None, false);

@@ -6,7 +6,7 @@
 //! A new writer sends a removal again as a removal. A write of what ranges have made of it since would win against a concurrent DEL.
 
 use crate::address::{Address, Part};
-use crate::evicted::RECALL;
+use crate::evicted::{RECALL, is_recall};
 use crate::item::{Item, Version};
 use crate::ranges::time_of;
 use crate::region::ByRegion;
@@ -44,9 +44,16 @@ impl RegionLedger {
 impl Item {
     /// Whether it hides the range with this stamp, whatever that stands on.
     pub(crate) fn hides_range(&self, stamp: Stamp) -> bool {
+        if stamp < self.recalled_at() {
+            return true;
+        }
         let Some(seen) = &self.seen_ranges else { return false };
         let last = if self.version.is_removed() { &seen.by_any } else { &seen.by_write };
         stamp <= last.of(stamp.region())
+    }
+    /// When it was recalled, or the default if it is no recall. Earlier ranges come back with the answer, or are gone with their string.
+    pub(crate) fn recalled_at(&self) -> Stamp {
+        if is_recall(self) && self.edited.is_some() { self.made_at() } else { Stamp::default() }
     }
     /// Whether any of the commands that it was merged from has seen that range.
     pub(crate) fn has_seen_range(&self, stamp: Stamp) -> bool {

@@ -411,6 +411,7 @@ fn writers_agree_after_restores_and_copies_in_all_regions() {
 fn writers_agree_while_regions_join_evict_and_are_lost() {
     for seed in seeds(2000).chain([
         2853, 12_147, 14_884, 26_622, 30_168, 110_987, 308_226, 906_634, 1_666_025, 1_703_979, 5_005_249,
+        31_006_404,
     ]) {
         let mut history = History::new(seed, None);
         history.world.use_writers(seed);
@@ -419,6 +420,21 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
         history.run();
         assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
         assert_eq!(history.world.resyncs().full, 0);
+    }
+}
+
+/// The lost regions may be the only ones that have a key, so that a recall gets no answer.
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_when_all_evict_and_some_are_lost() {
+    for seed in seeds(2000) {
+        let commands = [RANGES, &["DEL K", "EXPIREAT K T"]].concat();
+        let mut history = History::new(seed, Some(&commands[..]).filter(|_| seed % 2 == 0));
+        history.world.use_writers(seed);
+        history.has_sudden_losses = seed % 3 != 0;
+        history.small = vec![0, 1, 2, 3];
+        history.run();
+        assert_eq!(history.world.resyncs().stopped, BTreeSet::new());
     }
 }
 

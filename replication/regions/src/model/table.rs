@@ -444,6 +444,42 @@ fn an_evicted_string_has_the_ranges_and_the_expiry_time_of_others_when_it_is_rec
 }
 
 #[test]
+fn a_recall_that_nobody_answers_leaves_no_ranges_in_any_region() {
+    let mut world = World::new(3);
+    world.use_writers(0);
+    run_lines(&mut world, 0, "SET k abc");
+    world.settle(true);
+    world.evict(1, "k");
+    world.evict(2, "k");
+    run_lines(&mut world, 0, "SETRANGE k 1 X");
+    world.settle(false);
+    world.lose(0);
+    world.give_up(1, 0);
+    world.give_up(2, 0);
+    world.recall_all(1);
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "-");
+}
+
+#[test]
+fn a_recall_takes_no_range_from_a_concurrent_removal() {
+    for (from, to) in World::new(3).pairs() {
+        let mut world = World::new(3);
+        world.use_writers(0);
+        run_lines(&mut world, 0, "SET k abc");
+        world.settle(true);
+        world.evict(1, "k");
+        run_lines(&mut world, 0, "SETRANGE k 0 X");
+        world.flow(0, 1, RegionSet::default());
+        run_lines(&mut world, 2, "DEL k");
+        world.recall_all(1);
+        world.flow(from, to, RegionSet::default());
+        world.settle(true);
+        assert_eq!(world.agreed().text("k"), "X", "{from} to {to}");
+    }
+}
+
+#[test]
 fn a_recall_keeps_a_string_that_ranges_have_made_anew() {
     let mut world = World::new(2);
     run_lines(&mut world, 0, "SET k abc");
