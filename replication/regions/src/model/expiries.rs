@@ -232,6 +232,16 @@ impl Additions {
     }
 }
 
+/// The sum of the additions that a region shows.
+fn additions_in(site: &Site) -> u64 {
+    let items = site.primary.maps.0.values().flat_map(|entry| &entry.items);
+    items
+        .map(|(name, value)| {
+            number(if value.is_empty() { name } else { split_time(value).0 }).unwrap() as u64
+        })
+        .sum()
+}
+
 /// A key or a field expires while one region is cut off. Another may have prolonged it, and all may make it anew.
 fn add_around_expiry(seed: u64, restores_max: usize) -> Option<(String, String)> {
     let all = [
@@ -297,15 +307,7 @@ fn add_around_expiry(seed: u64, restores_max: usize) -> Option<(String, String)>
         // Both sides keep their data until an operator has chosen.
         return None;
     }
-    let sum = |site: &Site| -> u64 {
-        let items = site.primary.maps.0.values().flat_map(|entry| &entry.items);
-        items
-            .map(|(name, value)| {
-                number(if value.is_empty() { name } else { split_time(value).0 }).unwrap() as u64
-            })
-            .sum()
-    };
-    let (found, expected) = (Vec::from_iter(story.world.sites.values().map(sum)), story.expected);
+    let (found, expected) = (Vec::from_iter(story.world.sites.values().map(additions_in)), story.expected);
     let fault = match found[0] {
         _ if found == [expected; 3] => return None,
         first if found != [first; 3] => "the regions differ",
@@ -1006,4 +1008,60 @@ fn no_link_stops_when_a_restored_region_hears_the_others_one_after_the_other() {
         world.settle(true);
         (!world.resyncs().stopped.is_empty()).then(|| ("a link has stopped".into(), steps))
     });
+}
+
+/// A counter expires in some regions while another has prolonged it. All may make it anew, and delete it.
+fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
+    let lines = [("INCRBY k", "EXPIREAT k"), ("HINCRBY k f", "EXPIREAT k")][seed as usize % 2];
+    let mut world = World::new(3 + (seed / 2 % 2) as u8);
+    world.use_writers(seed);
+    world.settle(true);
+    let mut story =
+        Additions { world, rng: Rng::new(seed), lines, next: 1, expected: 0, steps: String::new() };
+    story.add(0);
+    story.run(0, lines.1, 50);
+    story.world.settle(story.rng.percent(50));
+    story.run(0, lines.1, 900);
+    story.world.now_ms += 100;
+    // Region 2 gets the increment of a new key without a new time, and expires it. The refusal of that expiry can undo a DEL.
+    let expires_late = story.rng.percent(50);
+    if expires_late {
+        story.add(1);
+        story.world.flow(1, 0, RegionSet::default());
+        run_lines(&mut story.world, 0, "SET other 0");
+        story.run(0, lines.1, 900);
+        story.world.send(0, 2, (0..3).map(region).collect(), 1);
+        story.world.deliver(0, 2, false);
+        story.world.expire(2);
+        story.steps += "[2 expires it] ";
+    }
+    let mut removed = 0;
+    for _ in 0..story.rng.below(10) {
+        let at = story.rng.pick(&story.world.numbers());
+        if story.rng.percent(65) {
+            story.add(at);
+        } else {
+            story.world.expire(at);
+            removed |= additions_in(&story.world.sites[&at]);
+            run_lines(&mut story.world, at, "DEL k");
+            story.steps += &format!("[{at}: DEL k] ");
+            // It may also take earlier additions that had expired in its region.
+            story.expected = 0;
+        }
+        story.flow(seed as usize / 4 % 6);
+    }
+    text_at_rest(&mut story.world);
+    let found = additions_in(&story.world.sites[&0]);
+    let fault = match found {
+        _ if found & removed != 0 && !expires_late => "a DEL is undone",
+        _ if found & story.expected != story.expected => "an addition is lost",
+        _ => return None,
+    };
+    Some((format!("{lines:?}: {fault}"), format!("{}: {found}, with {removed} removed", story.steps)))
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn a_removal_around_an_expiry_takes_what_it_has_seen() {
+    expect_none_wrong(seeds(2000), delete_around_expiry);
 }
