@@ -58,7 +58,7 @@ impl Merge<'_> {
         if is_new {
             // Of two states with one version the lower floors would stay.
             own.version.turns = own.version.turns.saturating_add(2);
-            own.changes.set(self.write.me, self.write.stamp());
+            own.note_new_removal(self.write.stamp());
         }
         true
     }

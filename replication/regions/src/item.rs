@@ -267,6 +267,11 @@ impl Item {
         (self.origin, self.edited) = (self.made_at(), Some(self.edited_at()));
         self.note_change(stamp);
     }
+    /// A merge in this region has given a removal a new version. With the former origin a full resync would take it for one that its sender has.
+    pub fn note_new_removal(&mut self, stamp: Stamp) {
+        self.changes.set(stamp.region(), stamp);
+        self.origin = Stamp::default();
+    }
     /// A change in this region that leaves the version, and so whether the item [`Item::has_run_out`].
     fn note_change(&mut self, stamp: Stamp) {
         if self.has_run_out() && self.expired.is_some_and(|own| own.region() == stamp.region()) {

@@ -128,7 +128,7 @@ impl Merge<'_> {
         } else {
             // Not `Item::remove`, which would take the increments that the command has not seen.
             (own.version, own.value, own.is_written) = (own.version.removed(Stamp::default()), None, false);
-            own.changes.set(self.write.me, stamp);
+            own.note_new_removal(stamp);
         }
         true
     }
@@ -147,7 +147,7 @@ impl Merge<'_> {
             own.merge(other);
             (own.version.turns, own.expired) = (own.version.turns.saturating_add(2), Some(RECALL));
             (own.value, own.is_written) = (None, false);
-            own.changes.set(self.write.me, self.write.stamp());
+            own.note_new_removal(self.write.stamp());
         }
         is_due
     }

@@ -539,9 +539,9 @@ fn no_range_is_lost_around_a_write_of_the_whole_string() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
     let rows = [&JUDGED[..], &[JUDGED_RANGES]].concat();
-    for seed in seeds(2000)
-        .chain([2082, 2455, 5138, 8748, 10_861, 605_198, 703_507, 12_401_595, 12_402_731, 31_009_518])
-    {
+    for seed in seeds(2000).chain([
+        2082, 2455, 5138, 8748, 10_861, 605_198, 703_507, 12_401_595, 12_402_731, 31_009_518, 32_009_927,
+    ]) {
         let mut story =
             Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());
         // The judge counts on the last region, which keeps its copy.
