@@ -236,7 +236,15 @@ impl RegionLedger {
             } else {
                 let theirs = sent.and_then(|sent| sent.records.get(&(part, name)));
                 let made_at = item.made_at();
-                self.lifted_version(item.version, theirs.copied(), resync, me).give_to(item, stamp);
+                // An item that has run out here may have been made anew there. At the cut its removal would take that too.
+                let is_outlived = item.version.is_removed()
+                    && item.has_run_out()
+                    && theirs.is_some_and(|theirs| theirs.is_written && theirs.version > item.version);
+                let version = match is_outlived {
+                    true => item.version,
+                    false => self.lifted_version(item.version, theirs.copied(), resync, me),
+                };
+                version.give_to(item, stamp);
                 // A third region's removal is still on its way. It must not seem new to a later resync whose sender has had it.
                 if item.version.is_removed() && made_at.region() != me && made_at > resync.has_all {
                     item.origin = made_at;
