@@ -5,6 +5,7 @@ use super::maps::{number, sketch, split_time};
 use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
 use crate::RegionSet;
+use crate::address::Address;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -1023,7 +1024,7 @@ fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
     story.world.settle(story.rng.percent(50));
     story.run(0, lines.1, 900);
     story.world.now_ms += 100;
-    // Region 2 gets the increment of a new key without a new time, and expires it. The refusal of that expiry can undo a DEL.
+    // Region 2 gets the increment of a new key without a new time, and expires it. A concurrent command may then undo a DEL.
     let expires_late = story.rng.percent(50);
     if expires_late {
         story.add(1);
@@ -1035,14 +1036,24 @@ fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
         story.world.expire(2);
         story.steps += "[2 expires it] ";
     }
-    let mut removed = 0;
+    let (mut removed, mut unopposed) = (0, 0);
     for _ in 0..story.rng.below(10) {
         let at = story.rng.pick(&story.world.numbers());
         if story.rng.percent(65) {
             story.add(at);
+            unopposed = 0;
         } else {
             story.world.expire(at);
-            removed |= additions_in(&story.world.sites[&at]);
+            let shown = additions_in(&story.world.sites[&at]);
+            let time = |at| {
+                let ledger = &story.world.sites[&at].primary.slot.ledger;
+                ledger.record(Address::expiry(b"k")).map(|time| time.version)
+            };
+            if shown == story.next - 1 && time(at) == time(0) {
+                // It has seen all commands so far.
+                unopposed = shown;
+            }
+            removed |= shown;
             run_lines(&mut story.world, at, "DEL k");
             story.steps += &format!("[{at}: DEL k] ");
             // It may also take earlier additions that had expired in its region.
@@ -1054,6 +1065,7 @@ fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
     let found = additions_in(&story.world.sites[&0]);
     let fault = match found {
         _ if found & removed != 0 && !expires_late => "a DEL is undone",
+        _ if found & unopposed != 0 => "a DEL is undone without a concurrent command",
         _ if found & story.expected != story.expected => "an addition is lost",
         _ => return None,
     };
