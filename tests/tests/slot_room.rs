@@ -57,3 +57,15 @@ fn a_user_who_only_reads_moves_no_slot_and_others_evict_nothing() {
     });
     assert_eq!(client.run("DBSIZE"), "360");
 }
+
+#[test]
+fn a_migration_closes_its_connection_whether_it_is_refused_or_succeeds() {
+    let nodes = shards();
+    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", nodes[1].id);
+    for (maxmemory, end) in [("32mb", "canceled"), ("64mb", "success")] {
+        nodes[1].client().ok(&format!("CONFIG SET maxmemory {maxmemory}"));
+        nodes[0].insist(&migrate);
+        eventually(end, || migrations(&nodes[..1]).contains(end));
+        eventually("it is closed", || !nodes[1].server.run("CLIENT LIST").contains("cluster|syncslots"));
+    }
+}

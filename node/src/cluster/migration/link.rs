@@ -5,7 +5,6 @@ use super::writes::{each_command, moving_part, selected};
 use crate::backup::marks;
 use crate::cluster::decided::sharing;
 use crate::env::Env;
-use crate::env::task::spawn_local;
 use crate::peer::{self, Connection, LinkEnd, Target, older};
 use crate::persist::slot_copy::{RESTORED_BYTES_PER_S, Restorer, SlotCopy};
 use crate::persist::snapshot::{SnapshotRequest, SnapshotStart, snapshot};
@@ -111,10 +110,16 @@ impl<E: Env> Sender<E> {
         self.send_libraries(&mut connection).await.map_err(failed)?;
         let (stream, _) = connection.into_parts();
         let (reader, writer) = tokio::io::split(stream);
-        let replies = spawn_local(read_replies(reader, level, self.progress.clone()));
-        let result = self.send(writer, level).await;
-        replies.abort();
-        result
+        // The owner ends an attempt by aborting this task. A second task would keep the connection open.
+        let replies = async {
+            read_replies(reader, level, self.progress.clone()).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = replies => never,
+            result = self.send(writer, level) => result,
+        }
     }
 
     /// A shard gets the libraries with its first slots. Those that it has already must be the same.
