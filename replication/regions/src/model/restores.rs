@@ -429,7 +429,7 @@ fn writers_agree_while_regions_join_evict_and_are_lost() {
 fn writers_agree_when_all_evict_and_some_are_lost() {
     for seed in seeds(2000) {
         let commands = [RANGES, &["DEL K", "EXPIREAT K T"]].concat();
-        let mut history = History::new(seed, Some(&commands[..]).filter(|_| seed % 2 == 0));
+        let mut history = History::new(seed, (seed % 2 == 0).then_some(&commands[..]));
         history.world.use_writers(seed);
         history.has_sudden_losses = seed % 3 != 0;
         history.small = vec![0, 1, 2, 3];
