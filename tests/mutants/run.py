@@ -175,6 +175,12 @@ MUTANTS = {
     "r40-a-removal-takes-the-increments": (
         "replication/regions/src/rewritten.rs", "_ if lower.is_removed_by_command()", "OLD && !ON",
         "a_field_that_outlasts_its_removal_by_a_later_time_keeps_its_increments"),
+    "r41-commands-are-not-kept": (
+        "replication/regions/src/commanded.rs", "!ledger.has_writers()", "ON || OLD",
+        "a_refused_expiry_changes_nothing_in_a_counter"),
+    "r41-a-former-key-takes-what-lives": (
+        "replication/regions/src/former.rs", "(rest != *former)", "(!ON && OLD)",
+        "commands_hold_in_a_counter_that_one_region_keeps_alive"),
     "r22-a-settled-removal-is-passed-on": (
         "replication/regions/src/receive.rs", "own.is_settled_in(other)", "!ON && OLD",
         "an_increment_of_a_string_that_ranges_have_made_keeps_its_value_on_a_detour"),

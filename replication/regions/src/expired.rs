@@ -168,6 +168,7 @@ impl Write<'_> {
         let live = Vec::from_iter(self.ledger.live_items(key, kind).map(|(own, _)| OwnedAddress::new(own)));
         let (key_time, mut bytes) = (self.time_of_expiry(key), 0);
         for address in live {
+            self.keep_commanded(address.get(), kind, Some(key_time));
             bytes += self.keep_state(address.get(), kind, Some(key_time));
         }
         bytes
@@ -187,6 +188,7 @@ impl Write<'_> {
         let mut item = self.ledger.state(address, self.values);
         item.drop_needless_unsent(cut);
         let earlier = item.unsent.take();
+        item.set_commanded(None);
         // Ranges have records of their own (R22).
         if item.version.is_removed() {
             (item.value, item.is_written) = (None, false);
@@ -261,7 +263,11 @@ impl Merge<'_> {
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
             self.unite(kind, own, other, more.chain(&other.value));
-        } else if other.version <= own.version && !own.version.is_removed() && other.has_seen_more_than(own) {
+        } else if other.is_removed_by_expiry()
+            && other.version < own.version
+            && !own.version.is_removed()
+            && other.has_seen_more_than(own)
+        {
             // An expiry below this region's write is not refused, and would take the increments on top of that.
             let version = own.version.removed(self.write.ledger.cut()).revived(self.write.me);
             self.write_what_is_taken(kind, own, other, version);
@@ -362,7 +368,13 @@ impl Merge<'_> {
     }
 
     /// Whether this region has prolonged the same key or item that has expired elsewhere.
-    fn wants(&self, key: &[u8], kind: Kind, own: &Item, (other, unsent): (&Item, &Unsent)) -> bool {
+    pub(crate) fn wants(
+        &self,
+        key: &[u8],
+        kind: Kind,
+        own: &Item,
+        (other, unsent): (&Item, &Unsent),
+    ) -> bool {
         let due = unsent.at.time();
         // A counter may have got increments since its first expiry. A write or a sum from before them replaces none.
         let is_later = |at_ms| at_ms >= due.0 && !unsent.item.has_added_since(WallMs(at_ms), own);

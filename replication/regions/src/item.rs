@@ -2,6 +2,7 @@
 //!
 //! An item shows its written value, plus what regions have added to it and no write or removal has seen.
 
+use crate::commanded::Commanded;
 use crate::expired::Unsent;
 use crate::forgotten::Forgotten;
 use crate::lineage::WriterId;
@@ -75,6 +76,8 @@ pub(crate) struct Counter {
     pub seen: Totals,
     /// Of a removal by expiry: it takes nothing above these, whatever it has seen (`floors.rs`). Only slots with writers keep them.
     pub floors: Option<Box<Totals>>,
+    /// Around an expiry of its key (R41).
+    pub commanded: Option<Box<Commanded>>,
 }
 
 impl Counter {
@@ -237,12 +240,14 @@ impl Item {
             + self.counter.as_ref().map_or(0, |_| size_of::<Counter>())
             + self.seen_ranges.as_ref().map_or(0, |_| size_of::<SeenRanges>())
             + self.floors().map_or(0, |_| size_of::<Totals>())
+            + self.commanded().map_or(0, |kept| size_of::<Commanded>() + kept.item.outside_bytes())
             + unsent
     }
 
     /// A write in this region. `value`: `None` if the keyspace has it.
     pub fn write(&mut self, version: Version, value: Option<Vec<u8>>, stamp: Stamp) {
         (self.version, self.value, self.is_written, self.expired) = (version, value, true, None);
+        self.set_commanded(None);
         self.see_totals(stamp);
     }
     /// A removal in this region.
@@ -260,6 +265,9 @@ impl Item {
         }
         (self.version, self.value, self.is_written) = (self.version.removed(cut), None, false);
         self.expired = expired;
+        if expired.is_none() || self.commanded().is_some_and(|kept| kept.expiries.are_refused()) {
+            self.set_commanded(None);
+        }
         self.see_totals(stamp);
     }
     /// Marks the state as a change of this region, so that it is sent again.

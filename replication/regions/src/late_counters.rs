@@ -130,6 +130,9 @@ impl Item {
                 all.remove(&time);
             }
         }
+        for time in self.commanded().iter().flat_map(|kept| [kept.expiries.known, kept.expiries.due]) {
+            all.remove(&time);
+        }
         all
     }
 }

@@ -103,7 +103,7 @@ impl RegionLedger {
     pub(crate) fn record(&self, address: Address<'_>) -> Option<Cow<'_, Item>> {
         self.records.get(address)
     }
-    fn clear(&self, key: &[u8], kind: Kind) -> Option<Cow<'_, Item>> {
+    pub(crate) fn clear(&self, key: &[u8], kind: Kind) -> Option<Cow<'_, Item>> {
         matches!(kind, Kind::Collection(_)).then(|| self.record(Address::clear(key, kind))).flatten()
     }
 

@@ -13,11 +13,13 @@
 
 mod additions;
 mod address;
+mod commanded;
 mod entry;
 mod evicted;
 mod expired;
 mod floors;
 mod forgotten;
+mod former;
 mod hidden;
 mod index;
 mod item;

@@ -4,6 +4,7 @@
 //! say which of this slot's records the sender has had. Where they cannot, nothing is merged until an operator has chosen.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::commanded::Commanded;
 use crate::evicted::RECALL;
 use crate::expired::Unsent;
 use crate::item::{Counter, Item, Version};
@@ -701,6 +702,8 @@ impl Sieve<'_> {
         let mut settled = item.clone();
         let (Some(counter), Part::Item(kind)) = (item.counter.take(), part) else { return Some(()) };
         let mut new = Counter { floors: counter.floors.clone().filter(|_| is_new), ..Counter::default() };
+        new.commanded =
+            counter.commanded.clone().filter(|_| is_new).and_then(|kept| self.sifted_commanded(kept));
         let mut old = Totals::default();
         for (region, total) in counter.totals.iter() {
             let lineage = self.theirs.lineages.of(region);
@@ -758,6 +761,17 @@ impl Sieve<'_> {
         }
         item.counter = (new.totals != Totals::default()).then(|| Box::new(new));
         Some(())
+    }
+
+    /// A command that the sender has had may be older than its value. Any other must stand above what the sender has forgotten.
+    fn sifted_commanded(&self, mut kept: Box<Commanded>) -> Option<Box<Commanded>> {
+        if kept.item.version.stamp > self.theirs.cut {
+            return Some(kept);
+        }
+        let is_had =
+            kept.item.version == Version::default() || self.of_version(&kept.item) == Presence::Present;
+        kept.item = Item::default();
+        is_had.then_some(kept)
     }
 
     /// Whether a third region has refused an expiry of the sender, which has yet to hear of that.

@@ -271,14 +271,19 @@ impl<'a> Merge<'a> {
         if own.is_settled_in(other) {
             own.write_if_made_of_ranges(self.write.me);
         }
-        if let Some(merged) = self.merge_prolonged(address, kind, &own, other) {
-            return merged;
-        }
-        if own.unsent.is_some() || other.unsent.is_some() {
-            own.unsent = self.take_unsent(address, kind, &mut own, other);
-        }
-        let (edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
-        let mut merged = self.merge_states(address, kind, own, other);
+        let (mut edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
+        let commanded = self.commanded_of_both(address, kind, &own, other);
+        let mut merged =
+            self.merge_commanded((address.key, kind), (own, other), commanded, |merge, mut own| {
+                if let Some(merged) = merge.merge_prolonged(address, kind, &own, other) {
+                    return merged;
+                }
+                if own.unsent.is_some() || other.unsent.is_some() {
+                    own.unsent = merge.take_unsent(address, kind, &mut own, other);
+                    edited = own.edited_at().max(other.edited_at());
+                }
+                merge.merge_states(address, kind, own, other)
+            });
         merged.drop_needless_unsent(self.write.ledger.cut());
         // What this region has added is no command, unless it has written a new value.
         let last = merged.changes.greatest();
@@ -445,10 +450,14 @@ impl<'a> Merge<'a> {
         let position = progress.has_pending_writer(region).then(|| progress.positions().of(region));
         let mut items = Vec::with_capacity(addresses.len());
         for address in addresses.iter().map(OwnedAddress::get) {
-            let mut item = self.write.ledger.state(address, self.write.values);
-            self.revive_if_prolonged(key, kind, &mut item, clear);
-            self.lift_above(clear, &mut item);
-            item.merge_version(clear);
+            let own = self.write.ledger.state(address, self.write.values);
+            let commanded = self.commanded_with_clear(address, kind, &own, clear);
+            let mut item = self.merge_commanded((key, kind), (own, clear), commanded, |merge, mut item| {
+                merge.revive_if_prolonged(key, kind, &mut item, clear);
+                merge.lift_above(clear, &mut item);
+                item.merge_version(clear);
+                item
+            });
             if clear.expired.is_none() {
                 self.keep_marks_alone(address, kind, &mut item);
             }

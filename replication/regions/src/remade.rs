@@ -183,8 +183,7 @@ impl Merge<'_> {
             return true;
         }
         if self.has_expired_here(key, kind, own) {
-            let is_by_old_time = Some(known) <= own.expired || known == known.closed();
-            return !is_by_old_time || own.expired >= Some(made_at) || takes_old();
+            return takes_old();
         }
         let is_made_since = match &removal.unsent {
             Some(unsent) => self.is_made_since(key, known, unsent.at.time()),

@@ -3,7 +3,9 @@
 //! Other regions refuse stamps from the future, and a slot's stamps only grow. Without this the slot would send nothing until that time.
 
 use crate::address::Address;
+use crate::commanded::Expiries;
 use crate::item::Item;
+use crate::region::ByRegion;
 use crate::totals::{Total, Totals};
 use crate::{Region, RegionLedger, SlotLedger, Stamp, list};
 use proto::WallMs;
@@ -84,11 +86,15 @@ pub(crate) fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) ->
     }
     item.changes.iter().for_each(|(region, stamp)| new.changes.set(region, renew(stamp)));
     if let Some(seen) = &mut new.seen_ranges {
-        for last in [&mut seen.by_write, &mut seen.by_any] {
-            for (region, stamp) in last.clone().iter() {
-                last.set(region, renew(stamp));
-            }
+        renew_each([&mut seen.by_write, &mut seen.by_any], renew);
+    }
+    if let Some(kept) = new.counter.as_mut().and_then(|counter| counter.commanded.as_mut()) {
+        let Expiries { made, refused, known, due, first, last, former } = &mut kept.expiries;
+        renew_each([made, refused], renew);
+        for stamp in [known, due, first, last, &mut former.stamp, &mut former.version.stamp] {
+            *stamp = renew(*stamp);
         }
+        kept.item = with_stamps(&kept.item, renew);
     }
     let mut renew_all = |totals: &mut Totals| {
         for (region, total) in totals.clone().iter() {
@@ -101,6 +107,17 @@ pub(crate) fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) ->
         if let Some(floors) = &mut counter.floors {
             renew_all(floors);
         }
+        if let Some(kept) = &mut counter.commanded {
+            renew_all(&mut kept.expiries.former.totals);
+        }
     }
     new
+}
+
+fn renew_each(all: [&mut ByRegion<Stamp>; 2], renew: &mut dyn FnMut(Stamp) -> Stamp) {
+    for stamps in all {
+        for (region, stamp) in stamps.clone().iter() {
+            stamps.set(region, renew(stamp));
+        }
+    }
 }

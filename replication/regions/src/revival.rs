@@ -108,6 +108,8 @@ impl Merge<'_> {
         let is_revived = other.version.is_revived() && other.version.is_of_same_write(own.version);
         let is_undone = own.is_removed_by_command()
             && other.version > own.version
+            // R41: it may be a revival of the increments that the command has not seen.
+            && other.commanded().is_none_or(|kept| kept.item.version < own.version)
             && (is_revived || other.has_only_ranges_seen_by(own))
             // The revival of a string without a record has the stamp of a cut, which may have passed the command and the ranges since.
             && !(own.is_written && own.made_at() <= other.version.stamp);

@@ -144,7 +144,9 @@ impl<'a> SentRecords<'a> {
     }
     pub fn items(self) -> impl Iterator<Item = SentItem<'a>> {
         let unsent = self.0.iter().filter_map(|(address, item)| Some((address, &item.unsent.as_ref()?.item)));
-        self.0.iter().map(|(address, item)| (address, item)).chain(unsent).filter_map(|(address, item)| {
+        let commanded = self.0.iter().filter_map(|(address, item)| Some((address, &item.commanded()?.item)));
+        let all = self.0.iter().map(|(address, item)| (address, item)).chain(unsent).chain(commanded);
+        all.filter_map(|(address, item)| {
             let Address { part: Part::Item(kind), name, .. } = address.get() else { return None };
             Some(SentItem { kind, name, value: item.value.as_deref(), is_counter: item.counter.is_some() })
         })

@@ -6,7 +6,8 @@
 use crate::address::Address;
 use crate::item::{Item, Version};
 use crate::receive::{EARLY_MS, Merge};
-use crate::{Kind, Stamp, Write};
+use crate::{Kind, Stamp, Values, Write};
+use proto::WallMs;
 
 /// The turns of a new time for a value that all regions have. Removals and revivals never come near it.
 const SETTLED: u32 = 1 << 30;
@@ -42,6 +43,15 @@ impl Item {
         write.filter(|_| self.version.is_retimed())
     }
 
+    /// Its version, or about that of the write below its new time.
+    pub(crate) fn version_of_value(&self) -> Version {
+        if !self.version.is_retimed() {
+            return self.version;
+        }
+        let stamp = value_ms(self.version).map(|at_ms| Stamp::at(WallMs(at_ms), self.version.stamp.region()));
+        Version::written(stamp.unwrap_or_default())
+    }
+
     /// Whether its last change is its removal by its own time. That has its own stamp for [`Item::expired`].
     pub(crate) fn has_run_out(&self) -> bool {
         self.expired
@@ -65,30 +75,40 @@ impl Write<'_> {
     /// Gives an item that is there another time: HEXPIRE, HPERSIST. `value`: what it shows then. Increments stay on top of it.
     pub fn retime(&mut self, key: &[u8], kind: Kind, name: &[u8], value: &[u8]) {
         let (address, stamp) = (Address::item(key, kind, name), self.stamp());
+        self.keep_commanded(address, kind, None);
         self.values.set(key, kind, name, value);
         let (values, has_writers) = (&*self.values, self.ledger.has_writers());
         self.ledger.change(address, |item| {
-            let written = item.edited.filter(|_| item.version.is_retimed()).unwrap_or(item.version.stamp);
-            item.edited = has_writers.then_some(written);
-            if !item.is_written
-                && (item.is_removed_by_expiry() || item.version == Version::default())
-                && has_writers
-            {
-                item.born = if item.born == Stamp::default() { item.newest() } else { item.born };
+            item.retime((kind, value), stamp, values, has_writers);
+            if let Some(kept) = item.counter.as_mut().and_then(|counter| counter.commanded.as_mut()) {
+                kept.item.counter.get_or_insert_default();
+                kept.item.retime((kind, value), stamp, values, has_writers);
             }
-            if item.floors().is_some() {
-                // Only a removal has floors, so the increments that they have spared go into the value.
-                item.value = item.as_seen_by(&Item::default()).shown(kind, values);
-                item.drop_floors();
-            }
-            item.value = item.added().map(|_| values.with_time_of(kind, item.value.as_deref(), value));
-            // A counter that increments have made has no value of its own, so any other is later.
-            let value_ms =
-                value_ms(item.version).filter(|_| item.is_written || item.born == Stamp::default());
-            (item.version, item.is_written, item.expired) = (retimed(stamp, value_ms), true, None);
-            item.origin = Stamp::default();
-            item.changes.set(stamp.region(), stamp);
         });
+    }
+}
+
+impl Item {
+    fn retime(&mut self, (kind, value): (Kind, &[u8]), stamp: Stamp, values: &dyn Values, has_writers: bool) {
+        let written = self.edited.filter(|_| self.version.is_retimed()).unwrap_or(self.version.stamp);
+        self.edited = has_writers.then_some(written);
+        if !self.is_written
+            && (self.is_removed_by_expiry() || self.version == Version::default())
+            && has_writers
+        {
+            self.born = if self.born == Stamp::default() { self.newest() } else { self.born };
+        }
+        if self.floors().is_some() {
+            // Only a removal has floors, so the increments that they have spared go into the value.
+            self.value = self.as_seen_by(&Item::default()).shown(kind, values);
+            self.drop_floors();
+        }
+        self.value = self.counter.as_ref().map(|_| values.with_time_of(kind, self.value.as_deref(), value));
+        // A counter that increments have made has no value of its own, so any other is later.
+        let value_ms = value_ms(self.version).filter(|_| self.is_written || self.born == Stamp::default());
+        (self.version, self.is_written, self.expired) = (retimed(stamp, value_ms), true, None);
+        self.origin = Stamp::default();
+        self.changes.set(stamp.region(), stamp);
     }
 }
 

@@ -4,7 +4,9 @@
 //! Invariant: whatever is decoded can be merged without a panic, and no length that the bytes claim reserves memory.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::commanded::{Commanded, Expiries};
 use crate::expired::Unsent;
+use crate::former::Former;
 use crate::item::{Counter, Item, Version};
 use crate::lineage::{Lineages, WriterId};
 use crate::ranges::is_range;
@@ -148,6 +150,7 @@ mod has {
     pub const UNSENT: u8 = 1 << 2;
     pub const FLOORS: u8 = 1 << 3;
     pub const SEEN_RANGES: u8 = 1 << 4;
+    pub const COMMANDED: u8 = 1 << 5;
 }
 
 /// One number has a batch's region and writer. A release without writers knows no such region, and refuses the batch.
@@ -329,6 +332,7 @@ impl<'a> Out<'a> {
             (has::UNSENT, item.unsent.is_some()),
             (has::FLOORS, item.floors().is_some()),
             (has::SEEN_RANGES, item.seen_ranges.is_some()),
+            (has::COMMANDED, item.commanded().is_some()),
         ]);
         let has_writers = item.origin != Stamp::default() || more != 0 || item.has_writers();
         let fields = [
@@ -380,6 +384,17 @@ impl<'a> Out<'a> {
             if let Some(seen) = &item.seen_ranges {
                 self.stamps(&seen.by_write);
                 self.stamps(&seen.by_any);
+            }
+            if let Some(Commanded { item, expiries }) = item.commanded() {
+                let Expiries { made, refused, known, due, first, last, former } = expiries;
+                self.stamps(made);
+                self.stamps(refused);
+                for stamp in [known, due, first, last, &former.stamp, &former.version.stamp] {
+                    self.stamp(*stamp);
+                }
+                self.number(former.version.turns);
+                self.totals(&former.totals, true);
+                self.item(item);
             }
         }
     }
@@ -504,7 +519,7 @@ impl<'a> In<'a> {
     }
 
     #[inline(always)]
-    fn item(&mut self, may_have_unsent: bool) -> Result<Item, Damaged> {
+    fn item(&mut self, is_outer: bool) -> Result<Item, Damaged> {
         let (fields, stamp) = (self.number::<u8>()?, self.stamp()?);
         let has = |field: u8| fields & field != 0;
         let mut item =
@@ -520,13 +535,13 @@ impl<'a> In<'a> {
         item.expired = has(has::EXPIRED).then(|| self.stamp()).transpose()?;
         if has(has::COUNTER) {
             let (totals, seen) = (self.totals(has(has::WRITERS))?, self.totals(has(has::WRITERS))?);
-            item.counter = Some(Box::new(Counter { totals, seen, floors: None }));
+            item.counter = Some(Box::new(Counter { totals, seen, ..Counter::default() }));
         }
         if has(has::WRITERS) {
             item.origin = self.stamp()?;
             let more = self.number::<u8>()?;
             let known = has::EDITED | has::BORN | has::FLOORS | has::SEEN_RANGES;
-            require(more & !(known | if may_have_unsent { has::UNSENT } else { 0 }) == 0)?;
+            require(more & !(known | if is_outer { has::UNSENT | has::COMMANDED } else { 0 }) == 0)?;
             item.edited = (more & has::EDITED != 0).then(|| self.stamp()).transpose()?;
             if more & has::BORN != 0 {
                 item.born = self.stamp()?;
@@ -539,8 +554,26 @@ impl<'a> In<'a> {
                 item.seen_ranges =
                     Some(Box::new(SeenRanges { by_write: self.stamps()?, by_any: self.stamps()? }));
             }
+            if more & has::COMMANDED != 0 {
+                item.counter.as_mut().ok_or(Damaged)?.commanded = Some(self.commanded()?);
+            }
         }
         Ok(item)
+    }
+
+    #[inline(never)]
+    fn commanded(&mut self) -> Result<Box<Commanded>, Damaged> {
+        let (made, refused) = (self.stamps()?, self.stamps()?);
+        let (known, due, first, last) = (self.stamp()?, self.stamp()?, self.stamp()?, self.stamp()?);
+        let (stamp, mut version) = (self.stamp()?, Version::written(self.stamp()?));
+        version.turns = self.number()?;
+        let former = Former { version, totals: self.totals(true)?, stamp };
+        let item = self.item(false)?;
+        require(item.is_written == item.value.is_some() && !(item.is_written && item.version.is_removed()))?;
+        Ok(Box::new(Commanded {
+            item,
+            expiries: Expiries { made, refused, known, due, first, last, former },
+        }))
     }
 
     #[inline(never)]

@@ -78,6 +78,13 @@ impl Write<'_> {
         if is_new && matches!(kind, Kind::Collection(_)) && self.ledger.has_writers() {
             item.born = stamp;
         }
+        if item.version.is_removed() && item.made_at() == Stamp::default() && self.ledger.has_writers() {
+            // A clear has removed it. Without an origin this increment would seem to have done that.
+            item.origin = self.ledger.clear(key, kind).map(|clear| clear.made_at()).unwrap_or_default();
+        }
+        if item.commanded_above(self.ledger.cut()).is_none() {
+            item.set_commanded(None);
+        }
         item.add(amount, stamp, self.ledger.progress.writer());
         let shown = self.shown(kind, &item).expect("it has an increment");
         self.values.set(key, kind, name, &shown);
@@ -150,6 +157,8 @@ impl Write<'_> {
             let version = if is_after_expiry { Version::written_after_expiry } else { Version::written };
             item.write(version(stamp), None, stamp);
             item.drop_needless_unsent(cut);
+            // The write has seen the increments that have expired.
+            item.unsent.take_if(|unsent| unsent.item.added().is_some());
         });
     }
 

@@ -5,7 +5,6 @@ use super::maps::{number, sketch, split_time};
 use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
 use crate::RegionSet;
-use crate::address::Address;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +79,7 @@ fn parted((before, here, there, _): &(&str, &str, &str, &str), forgets: bool) ->
 }
 
 /// What `k` is once all links have worked.
-fn text_at_rest(world: &mut World) -> String {
+pub fn text_at_rest(world: &mut World) -> String {
     world.settle(true);
     world.numbers().into_iter().for_each(|at| world.expire(at));
     world.settle(true);
@@ -139,7 +138,7 @@ fn every_row_holds_whichever_way_its_records_take() {
 }
 
 /// Links work for a moment, one at a time. Returns what has happened.
-fn flow_at_random(world: &mut World, rng: &mut Rng, flows_max: usize) -> String {
+pub fn flow_at_random(world: &mut World, rng: &mut Rng, flows_max: usize) -> String {
     let mut steps = String::new();
     for _ in 0..rng.below(flows_max + 1) {
         let (from, to) = rng.pick(&world.pairs());
@@ -167,7 +166,7 @@ fn flow_at_random(world: &mut World, rng: &mut Rng, flows_max: usize) -> String 
 }
 
 /// `story` returns what has gone wrong, and its steps. Of each fault the shortest history is printed.
-fn expect_none_wrong(seeds: impl Iterator<Item = u64>, story: impl Fn(u64) -> Option<(String, String)>) {
+pub fn expect_none_wrong(seeds: impl Iterator<Item = u64>, story: impl Fn(u64) -> Option<(String, String)>) {
     let mut wrong = BTreeMap::<_, Vec<_>>::new();
     for seed in seeds {
         if let Some((fault, steps)) = story(seed) {
@@ -234,7 +233,7 @@ impl Additions {
 }
 
 /// The sum of the additions that a region shows.
-fn additions_in(site: &Site) -> u64 {
+pub fn additions_in(site: &Site) -> u64 {
     let items = site.primary.maps.0.values().flat_map(|entry| &entry.items);
     items
         .map(|(name, value)| {
@@ -332,9 +331,9 @@ fn additions_around_an_expiry_count_once() {
 fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
     expect_none_wrong(
         seeds(3000).chain([
-            3321, 121_412, 702_874, 706_028, 708_449, 711_207, 715_189, 723_045, 726_189, 730_521, 736_476,
-            751_924, 753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373, 1_007_066, 1_103_790,
-            1_513_931, 4_000_251, 6_001_515, 6_003_959, 9_343_016, 33_008_219,
+            3321, 121_412, 203_821, 304_173, 502_634, 702_874, 706_028, 708_449, 711_207, 715_189, 723_045,
+            726_189, 730_521, 736_476, 751_924, 753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373,
+            1_007_066, 1_103_790, 1_513_931, 4_000_251, 6_001_515, 6_003_959, 9_343_016, 33_008_219,
         ]),
         |seed| add_around_expiry(seed, 2),
     );
@@ -507,9 +506,9 @@ fn expect_all(history: &History, command: &str) {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_key_that_one_region_keeps_alive() {
     for seed in seeds(2000).chain([
-        2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 700_167, 803_395,
-        900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571, 1_524_937, 1_609_063, 1_609_191,
-        2_003_451,
+        2297, 2469, 2671, 4543, 5943, 7903, 17_805, 21_039, 22_937, 24_837, 27_343, 27_787, 206_981, 700_167,
+        803_395, 900_853, 1_000_213, 1_003_829, 1_104_031, 1_205_915, 1_211_571, 1_524_937, 1_609_063,
+        1_609_191, 2_003_451,
     ]) {
         let command = ["SADD a U", "INCRBY a U", "RPUSH a U", "HINCRBY a f U"][seed as usize % 4];
         expect_all_while_kept_alive(seed, command, "EXPIREAT a", &[20, 60, 150]);
@@ -586,9 +585,9 @@ fn nothing_is_lost_of_a_counter_that_expires_in_a_restored_region() {
     let mut stops = 0;
     for seed in seeds(1000).chain([
         2106, 4988, 5297, 6092, 7124, 7594, 12_071, 14_501, 15_053, 15_240, 15_428, 27_670, 30_439, 45_284,
-        48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 109_311, 124_614, 142_469, 216_825, 220_778, 221_692,
-        268_453, 276_992, 304_225, 309_070, 314_096, 335_823, 713_554, 7_021_492, 8_008_657, 8_012_748,
-        9_048_299, 9_070_202, 10_105_776, 12_033_325, 12_140_157,
+        48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 105_276, 109_311, 124_614, 142_469, 216_825, 220_778,
+        221_692, 268_453, 276_992, 300_328, 304_225, 309_070, 314_096, 335_823, 713_554, 7_021_492,
+        8_008_657, 8_012_748, 9_048_299, 9_070_202, 10_105_776, 12_033_325, 12_140_157,
     ]) {
         stops += usize::from(expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, true)));
     }
@@ -646,7 +645,9 @@ fn add_behind_slow_links(seed: u64) -> History {
 #[ignore = "slow: .ci/run slow-tests"]
 fn nothing_is_lost_of_a_counter_whose_resyncs_come_over_slow_links() {
     let mut stops = 0;
-    for seed in seeds(1000).chain([118_719, 169_466, 1_051_846, 1_076_778, 1_113_376, 2_131_906, 2_136_844]) {
+    for seed in seeds(1000)
+        .chain([1830, 100_950, 118_719, 169_466, 1_051_846, 1_076_778, 1_113_376, 2_131_906, 2_136_844])
+    {
         stops += usize::from(expect_all_unless_stopped(add_behind_slow_links(seed)));
     }
     expect_few_stops(stops);
@@ -748,7 +749,7 @@ fn nothing_is_lost_of_a_counter_in_two_restored_regions() {
     let mut stops = [0, 0];
     for seed in seeds(1000).chain([
         1547, 2315, 2417, 9416, 12_568, 15_311, 33_537, 42_598, 55_091, 61_133, 89_779, 99_138, 122_852,
-        175_679, 273_797, 285_500, 290_827, 293_501, 486_951,
+        175_679, 273_797, 285_500, 290_827, 293_501, 305_316, 486_951,
     ]) {
         let skew_ms = [0, -30, -100, -300][seed as usize / 3 % 4];
         let (history, has_failed_over) = add_rarely_in_a_restored_region(seed, skew_ms, true);
@@ -1024,9 +1025,8 @@ fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
     story.world.settle(story.rng.percent(50));
     story.run(0, lines.1, 900);
     story.world.now_ms += 100;
-    // Region 2 gets the increment of a new key without a new time, and expires it. A concurrent command may then undo a DEL.
-    let expires_late = story.rng.percent(50);
-    if expires_late {
+    // Region 2 gets the increment of a new key without a new time, and expires it.
+    if story.rng.percent(50) {
         story.add(1);
         story.world.flow(1, 0, RegionSet::default());
         run_lines(&mut story.world, 0, "SET other 0");
@@ -1036,23 +1036,14 @@ fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
         story.world.expire(2);
         story.steps += "[2 expires it] ";
     }
-    let (mut removed, mut unopposed) = (0, 0);
+    let mut removed = 0;
     for _ in 0..story.rng.below(10) {
         let at = story.rng.pick(&story.world.numbers());
         if story.rng.percent(65) {
             story.add(at);
-            unopposed = 0;
         } else {
             story.world.expire(at);
             let shown = additions_in(&story.world.sites[&at]);
-            let time = |at| {
-                let ledger = &story.world.sites[&at].primary.slot.ledger;
-                ledger.record(Address::expiry(b"k")).map(|time| time.version)
-            };
-            if shown == story.next - 1 && time(at) == time(0) {
-                // It has seen all commands so far.
-                unopposed = shown;
-            }
             removed |= shown;
             run_lines(&mut story.world, at, "DEL k");
             story.steps += &format!("[{at}: DEL k] ");
@@ -1064,8 +1055,7 @@ fn delete_around_expiry(seed: u64) -> Option<(String, String)> {
     text_at_rest(&mut story.world);
     let found = additions_in(&story.world.sites[&0]);
     let fault = match found {
-        _ if found & removed != 0 && !expires_late => "a DEL is undone",
-        _ if found & unopposed != 0 => "a DEL is undone without a concurrent command",
+        _ if found & removed != 0 => "a DEL is undone",
         _ if found & story.expected != story.expected => "an addition is lost",
         _ => return None,
     };

@@ -1,5 +1,6 @@
 //! Regions with plain maps as values: the rules row by row, and random histories.
 
+mod commanded;
 mod commands;
 mod expiries;
 mod histories;

@@ -62,6 +62,29 @@ fn a_key_of_each_type_comes_back_as_if_it_had_not_expired() {
     }
 }
 
+/// R41
+#[test]
+fn a_counter_that_comes_back_keeps_the_effect_of_concurrent_commands() {
+    for (first, there, here, read, expected) in [
+        ("SET k 1", "INCRBY k 4", "INCRBY k 2; DEL k; INCRBY k 8", "GET k", "12"),
+        ("SET k 1", "INCRBYFLOAT k 0.5", "SET k 100 KEEPTTL; PERSIST k", "GET k", "100.5"),
+        ("HINCRBY k f 1", "HINCRBY k f 2", "PERSIST k; HSET k f 8", "HGET k f", "10"),
+        ("HSET k f 1 g 1", "HINCRBY k f 2", "PERSIST k; HINCRBY k f 4; HDEL k f", "HGET k f", "2"),
+        ("HSET k f 1", "HINCRBY k f 2; HEXPIRE k 900 FIELDS 1 f", "PERSIST k; HSET k f 8", "HGET k f", "10"),
+        ("ZADD k 1 a 1 b", "ZINCRBY k 2 a", "PERSIST k; ZINCRBY k 4 a; ZREM k a", "ZSCORE k a", "2"),
+    ] {
+        for (expires, sender) in [(false, 0), (true, 0), (true, 1), (true, 2)] {
+            let mut world = history(&format!("{first}; PEXPIRE k 50"), there, here, expires, sender);
+            let expected = format!("${}\r\n{expected}\r\n", expected.len());
+            assert_eq!(
+                world.run(0, read),
+                expected,
+                "{there} | {here}, variant {sender}, expires: {expires}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_field_keeps_its_unsent_increments_whichever_command_finds_it_expired() {
     for finder in ["HGET k f", "HSET k other 2", "HSETNX k new 2", "HINCRBY k other 1"] {
