@@ -1,10 +1,12 @@
 //! What expires in a cut-off region while another region prolongs it (R38).
 
+use super::commands::STRING;
 use super::histories::{History, Rng, seeds};
 use super::maps::{number, sketch, split_time};
 use super::table::run_lines;
 use super::world::{Copy, Site, World, region};
 use crate::RegionSet;
+use crate::address::Address;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -381,6 +383,12 @@ fn a_set_gets_no_increments_that_were_due_before_it_and_were_removed_late() {
 
 #[test]
 fn a_counter_that_is_made_anew_outlasts_the_expiry_in_a_region_with_an_old_time() {
+    expire_a_new_counter_by_an_old_time(true);
+    expire_a_new_counter_by_an_old_time(false);
+}
+
+/// Without `keeps_commands` the record of the expiry lacks the state of R41, as it may after a full resync.
+fn expire_a_new_counter_by_an_old_time(keeps_commands: bool) {
     let mut world = World::new(3);
     world.use_writers(1);
     run_lines(&mut world, 0, "INCRBY k 1; EXPIREAT k 50");
@@ -393,6 +401,10 @@ fn a_counter_that_is_made_anew_outlasts_the_expiry_in_a_region_with_an_old_time(
     world.deliver(0, 2, false);
     assert_eq!(world.sites[&2].primary.maps.text("k"), "11 until 50");
     world.expire(2);
+    if !keeps_commands {
+        let ledger = &mut world.site(2).primary.slot.ledger;
+        ledger.change(Address::item(b"k", STRING, b""), |item| item.set_commanded(None));
+    }
     world.flow(2, 1, RegionSet::default());
     assert_eq!(world.sites[&1].primary.maps.text("k"), "10");
     assert_eq!(text_at_rest(&mut world), "11 until 900");
