@@ -93,6 +93,15 @@ impl Keys<'_> {
         Ok(())
     }
 
+    /// These items have got an expiry time, be it the one that they had.
+    #[inline]
+    pub(crate) fn note_retimed(&mut self, key: &[u8], names: &[&[u8]]) {
+        for name in names.iter().take_while(|_| self.regions.is_some()) {
+            let name = self.effects.notes.keep(name);
+            self.effects.notes.add(key, Note::Timed(name, None));
+        }
+    }
+
     /// A number may be about to be added to an item. The name of a string is empty.
     #[inline]
     pub(crate) fn will_add(&mut self, key: &[u8], name: &[u8]) -> Result<(), Error> {

@@ -38,7 +38,9 @@ fn set_times(cx: &mut Cx, fields: &[&[u8]], at_ms: i64, condition: Condition) ->
         .iter()
         .any(|field| hash.live(seen_at).contains(field) && condition.allows(hash.expiry(field), at_ms));
     if is_any {
-        cx.keys.will_retime(key, fields)?;
+        if is_past {
+            cx.keys.will_retime(key, fields)?;
+        }
         changed(cx.keys, key, notify::HASH, if is_past { "hdel" } else { "hexpire" }, 1);
     }
     let apply = |hash: &mut Hash| -> Vec<Outcome> {
@@ -60,6 +62,7 @@ fn set_times(cx: &mut Cx, fields: &[&[u8]], at_ms: i64, condition: Condition) ->
     let with = |wanted| fields.iter().zip(&outcomes).filter(move |(_, o)| **o == wanted).map(|(f, _)| *f);
     let (set, deleted): (Vec<&[u8]>, Vec<&[u8]>) =
         (with(Outcome::Set).collect(), with(Outcome::Deleted).collect());
+    cx.keys.note_retimed(key, &set);
     cx.keys.name_fields(set.iter().chain(&deleted));
     cx.keys.effects.dirty += ((set.len() + deleted.len()) as u64).saturating_sub(1);
     if !deleted.is_empty() {

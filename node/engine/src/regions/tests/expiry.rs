@@ -86,6 +86,24 @@ fn a_counter_that_comes_back_keeps_the_effect_of_concurrent_commands() {
 }
 
 #[test]
+fn the_time_that_a_field_already_has_wins_against_an_earlier_command() {
+    const TIME: &str = "HPEXPIREAT k 70000000000000 FIELDS 1 f";
+    for earlier in ["HPEXPIRE k 50 FIELDS 1 f", "HDEL k f"] {
+        let mut world = World::new(2);
+        run_all(&mut world, 0, &format!("HSET k f v; {TIME}"));
+        world.settle("before");
+        run_all(&mut world, 0, earlier);
+        world.wait(1);
+        run_all(&mut world, 1, TIME);
+        world.wait(100);
+        world.runner(0).expire_cycle();
+        world.settle(earlier);
+        assert_eq!(world.run(0, "HGET k f"), "$1\r\nv\r\n", "{earlier}");
+        assert_eq!(world.run(0, "HPEXPIRETIME k FIELDS 1 f"), "*1\r\n:70000000000000\r\n", "{earlier}");
+    }
+}
+
+#[test]
 fn a_field_keeps_its_unsent_increments_whichever_command_finds_it_expired() {
     for finder in ["HGET k f", "HSET k other 2", "HSETNX k new 2", "HINCRBY k other 1"] {
         let mut world = World::new(2);
