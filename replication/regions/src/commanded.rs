@@ -4,7 +4,7 @@
 //! lose increments to them. Until the cut has passed that, a counter also keeps the state that commands alone have given it. Once a region
 //! has refused the expiry, each merge makes the counter show that state.
 //!
-//! Where that state cannot be told, the counter merges by R14, R38 and R40 alone.
+//! Where that state cannot be told, the counter merges by R14 and R38 to R40 alone.
 
 use crate::address::Address;
 use crate::evicted::RECALL;

@@ -35,6 +35,7 @@ const CASES: &[[&str; 6]] = &[
     ["the key expires | it was prolonged", "SET k v PX 50", "EXPIRE k 900", "WAIT; EXISTS k", "GET k", "v"],
     ["the key expires | it was prolonged", "SADD k m; PEXPIRE k 50", "EXPIRE k 900", "WAIT; EXISTS k", "SMEMBERS k", "m"],
     ["a write, and then the key expires | it was prolonged", "SADD k a b; PEXPIRE k 50", "EXPIRE k 900", "SADD k m; SREM k a; WAIT; EXISTS k", "SMISMEMBER k a b m", ":0 :1 :1"],
+    ["a write, and then the key expires | it was prolonged, and then deleted", "SET k 1 PX 50", "EXPIRE k 900; DEL k", "INCR k; WAIT; EXISTS k", "EXISTS k", ":0"],
     ["the key expires, and a write makes it anew | it was prolonged", "RPUSH k a; PEXPIRE k 50", "EXPIRE k 900", "WAIT; RPUSH k b", "LRANGE k 0 -1", "a b"],
     ["the key expires, and a write makes it anew | it was prolonged", "SET k a PX 50", "EXPIRE k 900", "WAIT; APPEND k b", "GET k", "b"],
     ["a write, and then the key expires | a write makes the key after that time", "", "INCRBY k 5; PEXPIRE k 50; WAIT; EXISTS k", "INCR k; EXPIRE k 900", "GET k", "1"],
