@@ -561,6 +561,13 @@ impl<'a> In<'a> {
         Ok(item)
     }
 
+    /// A state within a record. No keyspace has its value.
+    fn kept_item(&mut self) -> Result<Item, Damaged> {
+        let item = self.item(false)?;
+        require(item.is_written == item.value.is_some() && !(item.is_written && item.version.is_removed()))?;
+        Ok(item)
+    }
+
     #[inline(never)]
     fn commanded(&mut self) -> Result<Box<Commanded>, Damaged> {
         let (made, refused) = (self.stamps()?, self.stamps()?);
@@ -568,8 +575,7 @@ impl<'a> In<'a> {
         let (stamp, mut version) = (self.stamp()?, Version::written(self.stamp()?));
         version.turns = self.number()?;
         let former = Former { version, totals: self.totals(true)?, stamp };
-        let item = self.item(false)?;
-        require(item.is_written == item.value.is_some() && !(item.is_written && item.version.is_removed()))?;
+        let item = self.kept_item()?;
         Ok(Box::new(Commanded {
             item,
             expiries: Expiries { made, refused, known, due, first, last, former },
@@ -580,8 +586,7 @@ impl<'a> In<'a> {
     fn unsent(&mut self) -> Result<Box<Unsent>, Damaged> {
         let (at, last, key_time) =
             (self.stamp()?, self.stamp()?, self.flag()?.then(|| self.stamp()).transpose()?);
-        let item = self.item(false)?;
-        require(item.is_written == item.value.is_some() && !(item.is_written && item.version.is_removed()))?;
+        let item = self.kept_item()?;
         Ok(Box::new(Unsent { at, key_time, last, item }))
     }
 
