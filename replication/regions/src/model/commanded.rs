@@ -2,10 +2,11 @@
 //!
 //! Each number that a command adds or writes has a bit of its own.
 
-use super::expiries::{additions_in, expect_none_wrong, flow_at_random, text_at_rest};
+use super::expiries::{additions_in, expect_few_stops, expect_none_wrong, flow_at_random, text_at_rest};
 use super::histories::{Rng, seeds};
 use super::table::run_lines;
 use super::world::{START_MS, Site, World};
+use std::cell::Cell;
 
 /// The beginnings of the lines that add, that write, and that remove.
 const LINES: [[&str; 3]; 3] = [
@@ -132,8 +133,9 @@ fn lacked_in(world: &World, at: u8) -> u64 {
 }
 
 /// Region 0 always has a time that is ahead. In the others the key expires again and again, and all add, write and remove.
-/// `is_restored`: region 1 only adds, and starts from an old file once.
-fn change_while_kept_alive(seed: u64, is_restored: bool) -> Option<(String, String)> {
+/// With `stops`, region 1 only adds, and starts from an old file once. It counts the histories that need an operator.
+fn change_while_kept_alive(seed: u64, stops: Option<&Cell<usize>>) -> Option<(String, String)> {
+    let is_restored = stops.is_some();
     let mut story = Story::new(seed, 100);
     let (count, flows_max) = (2 + story.rng.below(30), 1 + story.rng.below(5));
     let (restored_at, mut files) = (story.rng.below(count), Vec::new());
@@ -173,7 +175,8 @@ fn change_while_kept_alive(seed: u64, is_restored: bool) -> Option<(String, Stri
     run_lines(&mut story.world, 0, "PERSIST k");
     story.world.settle(true);
     if !story.world.resyncs().stopped.is_empty() {
-        assert!(is_restored, "{}", story.steps);
+        let Some(stops) = stops else { panic!("a link has stopped: {}", story.steps) };
+        stops.set(stops.get() + 1);
         return None;
     }
     if story.lines[2].starts_with("HEXPIREAT") {
@@ -194,7 +197,7 @@ fn change_while_kept_alive(seed: u64, is_restored: bool) -> Option<(String, Stri
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_a_counter_that_one_region_keeps_alive() {
     expect_none_wrong(seeds(1000).chain([11_732, 23_021, 201_857, 400_387, 403_552, 703_990]), |seed| {
-        change_while_kept_alive(seed, false)
+        change_while_kept_alive(seed, None)
     });
 }
 
@@ -202,5 +205,7 @@ fn commands_hold_in_a_counter_that_one_region_keeps_alive() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_such_a_counter_although_a_region_is_restored() {
     let seeds = seeds(1000).chain([3327, 5833, 12_470, 17_386, 22_082, 306_674, 400_232, 407_083, 614_839]);
-    expect_none_wrong(seeds, |seed| change_while_kept_alive(seed, true));
+    let stops = Cell::new(0);
+    expect_none_wrong(seeds, |seed| change_while_kept_alive(seed, Some(&stops)));
+    expect_few_stops(stops.get());
 }

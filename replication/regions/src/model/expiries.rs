@@ -892,7 +892,7 @@ fn expect_all_unless_stopped(mut history: History) -> bool {
     has_stopped
 }
 
-fn expect_few_stops(stops: usize) {
+pub fn expect_few_stops(stops: usize) {
     let histories = seeds(1000).count();
     println!("{stops} of {histories} histories need an operator");
     assert!(stops <= 2 + histories / 200, "{stops} of {histories}");
