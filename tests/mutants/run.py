@@ -235,6 +235,15 @@ MUTANTS = {
     "r7-batch-behind-a-refused-one": (
         "node/engine/src/execute/mod.rs", "session.is_out_of_sequence = true;", "if !ON { OLD }",
         "a_batch_that_does_not_belong_here_changes_nothing"),
+    "r41-expiry-of-a-field-counts": (
+        "replication/regions/src/run_out.rs", "!commanded.expiries.are_refused()", "ON || OLD",
+        "every_row_holds_whichever_way_its_records_take"),
+    "r42-kept-time-is-written": (
+        "replication/regions/src/kept_time.rs", "self.ledger.has_writers()", "!ON && OLD",
+        "every_row_holds_whichever_way_its_records_take"),
+    "r21-writes-of-one-millisecond-are-alike": (
+        "replication/regions/src/rewritten.rs", "order.is_ne()", "!ON && OLD",
+        "a_new_time_does_not_bring_back_a_value_that_was_replaced_within_its_millisecond"),
     "r33-revival-wins": (
         "replication/regions/src/revival.rs", "if !is_undone {", "if ON || !is_undone {",
         "a_key_that_is_prolonged_elsewhere_comes_back_without_what_was_removed_from_it"),

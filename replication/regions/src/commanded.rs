@@ -12,14 +12,14 @@ use crate::former::Former;
 use crate::item::{Context, Item, Version};
 use crate::receive::Merge;
 use crate::region::ByRegion;
-use crate::rewritten::Spared;
+use crate::timed::value_ms;
 use crate::{Kind, Stamp, Write};
 use proto::WallMs;
 
 /// No number is as long. A batch has no room for two of the longest strings.
 const VALUE_BYTES_MAX: usize = 8 << 10;
 
-/// A counter without the expiries of its key, and without their revivals. Only slots with writers keep it.
+/// A counter without its expiries, and without their revivals. Only slots with writers keep it.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Commanded {
     /// It has its written value.
@@ -27,17 +27,26 @@ pub(crate) struct Commanded {
     pub expiries: Expiries,
 }
 
-/// The expiries of a key that the cut has not passed. The default: there are none.
+/// An expiry that is about to happen in this region.
+#[derive(Clone, Copy)]
+pub(crate) enum Expiry {
+    /// `known`: its [`Item::expired`].
+    OfKey { known: Stamp, due: WallMs },
+    /// By the item's own time.
+    OfItem,
+}
+
+/// The expiries of a counter that the cut has not passed. The default: there are none.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Expiries {
     /// The last one in each region.
     pub made: ByRegion<Stamp>,
     /// The last one of each region that is refused.
     pub refused: ByRegion<Stamp>,
-    /// The greatest [`Item::expired`] of those that are not refused.
-    pub known: Stamp,
-    /// The earliest of their times. A key that is made later is another key (R39).
-    pub due: Stamp,
+    /// Of those by the time of its key that are not refused.
+    pub of_key: Option<Times>,
+    /// The same of those by its own time (`run_out.rs`).
+    pub of_item: Option<Times>,
     /// The first expiry.
     pub first: Stamp,
     /// The last change that an expiry or its refusal has caused.
@@ -45,28 +54,52 @@ pub(crate) struct Expiries {
     pub former: Former,
 }
 
+/// The times by which a counter has expired.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct Times {
+    /// The last change that has set one of them. See [`Item::expired`].
+    pub known: Stamp,
+    /// The earliest of them. What is made later is another key or item (R39).
+    pub due: Stamp,
+}
+
+impl Times {
+    fn new(known: Stamp, due: Stamp) -> Option<Times> {
+        Some(Times { known, due: due.max(known) })
+    }
+    fn join(one: Option<Times>, other: Option<Times>) -> Option<Times> {
+        let Some((one, other)) = one.zip(other) else { return one.or(other) };
+        Some(Times { known: one.known.max(other.known), due: one.due.min(other.due) })
+    }
+}
+
 impl Expiries {
-    fn one(stamp: Stamp, known: Stamp, due: Stamp) -> Expiries {
-        let mut one =
-            Expiries { known, due: due.max(known), first: stamp, last: stamp, ..Expiries::default() };
+    fn one(stamp: Stamp, of_key: Option<Times>, of_item: Option<Times>) -> Expiries {
+        let mut one = Expiries { of_key, of_item, first: stamp, last: stamp, ..Expiries::default() };
         one.made.set(stamp.region(), stamp);
         one
     }
 
     /// Those that a state has met. `clear`: of its collection. `cut`: of the region that has the state.
-    fn of(state: &Item, clear: Option<&Item>, cut: Stamp) -> Expiries {
+    fn of(state: &Item, kind: Kind, clear: Option<&Item>, cut: Stamp) -> Expiries {
         if let Some(kept) = state.commanded_above(cut) {
             return kept.expiries.clone();
         }
         let Some(known) = state.expired.filter(|_| state.is_removed_by_expiry()) else {
             return Expiries::default();
         };
-        let made_at = clear.filter(|clear| state.version <= clear.version).unwrap_or(state).made_at();
+        let has_run_out = matches!(kind, Kind::Collection(_)) && state.has_run_out();
+        let made_at =
+            clear.filter(|clear| state.version <= clear.version && !has_run_out).unwrap_or(state).made_at();
         if made_at <= cut {
             return Expiries::default();
         }
         let unsent = state.unsent.as_ref().filter(|unsent| unsent.is_news(cut));
-        Expiries::one(made_at, known, unsent.map_or(made_at, |unsent| unsent.at))
+        let due = unsent.map_or(made_at, |unsent| unsent.at);
+        if has_run_out {
+            return Expiries::one(made_at, None, Times::new(state.time_set_at(), due));
+        }
+        Expiries::one(made_at, Times::new(known, due), None)
     }
 
     fn is_empty(&self) -> bool {
@@ -89,20 +122,16 @@ impl Expiries {
         // The time of a former key is kept for a region that has prolonged it.
         let is_done =
             |all: &Expiries| all.are_among(&self.refused) && all.former.is_empty() && former.is_empty();
-        let (known, due) = match (is_done(&self), is_done(&other)) {
-            (true, _) => (other.known, other.due),
-            (false, true) => (self.known, self.due),
-            (false, false) => (self.known.max(other.known), self.due.min(other.due)),
+        let (of_key, of_item) = match (is_done(&self), is_done(&other)) {
+            (true, _) => (other.of_key, other.of_item),
+            (false, true) => (self.of_key, self.of_item),
+            (false, false) => {
+                (Times::join(self.of_key, other.of_key), Times::join(self.of_item, other.of_item))
+            }
         };
         self.made.join(&other.made);
-        Expiries {
-            known,
-            due,
-            first: self.first.min(other.first),
-            last: self.last.max(other.last),
-            former,
-            ..self
-        }
+        let (first, last) = (self.first.min(other.first), self.last.max(other.last));
+        Expiries { of_key, of_item, first, last, former, ..self }
     }
 }
 
@@ -120,7 +149,7 @@ impl Item {
     }
 
     /// This state without its `expiries`. `None`: that cannot be told, or it is no number.
-    fn without(&self, expiries: &Expiries, cut: Stamp) -> Option<Item> {
+    fn without(&self, kind: Kind, expiries: &Expiries, cut: Stamp) -> Option<Item> {
         if let Some(kept) = self.commanded_above(cut) {
             let mut item = kept.item.clone();
             item.join_totals(self);
@@ -147,11 +176,17 @@ impl Item {
         }
         if !expiries.is_empty() {
             // It has expired before it was a counter. If all regions had its value, one that refuses the expiry still has that.
-            return match unsent {
-                _ if has_taken || self.has_run_out() => None,
-                Some(unsent) => unsent.item.without(&Expiries::of(&unsent.item, None, cut), cut),
-                None => Some(Item::default()),
-            };
+            if has_taken || self.has_run_out() && expiries.of_item.is_none() {
+                return None;
+            }
+            let mut item = Item::default();
+            if let Some(unsent) = unsent {
+                let earlier = Expiries::of(&unsent.item, kind, None, cut);
+                let is_alike = earlier.is_empty() || earlier.of_key.is_some() == expiries.of_key.is_some();
+                item = unsent.item.without(kind, &earlier, cut).filter(|_| is_alike)?;
+            }
+            item.join_totals(self);
+            return Some(item);
         }
         let mut item = Item { unsent: None, ..self.clone() };
         item.set_commanded(None);
@@ -170,13 +205,25 @@ impl Item {
             return None;
         }
         // A state may lack the value that all regions had. Of two values all regions choose alike.
-        if self.version == other.version && self.version.turns == 0 && self.value < other.value {
+        let is_same = (self.version, self.kept_time) == (other.version, other.kept_time);
+        if is_same && self.version.turns == 0 && self.value < other.value {
             (self.value, self.is_written) = (other.value.clone(), other.is_written);
         }
-        if self.join_rewritten(other, Spared::All, context).is_none() {
-            self.merge(other);
+        let base = self.base_beside(other).or_else(|| other.base_beside(&self)).cloned();
+        self.join(other, context);
+        if let Some((base, timed)) = base.zip(self.value.as_deref()) {
+            self.value = Some(context.values.with_time_of(context.kind, base.value.as_deref(), timed));
+            self.born = base.born;
         }
         Some(self)
+    }
+
+    /// `other`, if that has the value that all regions had, and this state is a greater one that has got a time without it.
+    fn base_beside<'i>(&self, other: &'i Item) -> Option<&'i Item> {
+        let lacks_value = self.version.is_retimed() && self.born > other.born && self.version > other.version;
+        let is_settled = |item: &Item| item.is_written && value_ms(item.version).is_none();
+        (lacks_value && self.last_seen() == Stamp::default() && is_settled(self) && is_settled(other))
+            .then_some(other)
     }
 
     /// Whether its value may have increments in it that `other` keeps on top of what commands have written.
@@ -188,20 +235,38 @@ impl Item {
 }
 
 impl Write<'_> {
-    /// Before a counter gets a new time, or its key expires. `known`: the [`Item::expired`] of that expiry.
-    pub(crate) fn keep_commanded(&mut self, address: Address<'_>, kind: Kind, known: Option<Stamp>) {
+    /// Before a counter gets a new time, or expires. Returns the bytes that it keeps.
+    pub(crate) fn keep_commanded(
+        &mut self,
+        address: Address<'_>,
+        kind: Kind,
+        expiry: Option<Expiry>,
+    ) -> usize {
         if !self.ledger.has_writers() || self.ledger.record(address).is_none_or(|own| own.counter.is_none()) {
-            return;
+            return 0;
         }
         let (state, cut) = (self.ledger.state(address, self.values), self.ledger.cut());
-        let mut expiries = Expiries::of(&state, self.ledger.clear(address.key, kind).as_deref(), cut);
-        let item = state.without(&expiries, cut);
-        if let Some(known) = known {
-            let due = Stamp::at(self.values.expiry(address.key).map_or(self.now, WallMs), self.me);
-            expiries = expiries.join(Expiries::one(self.stamp(), known, due));
+        let mut expiries = Expiries::of(&state, kind, self.ledger.clear(address.key, kind).as_deref(), cut);
+        let item = state.without(kind, &expiries, cut);
+        match expiry {
+            Some(Expiry::OfKey { known, due }) => {
+                let times = Times::new(known, Stamp::at(due, self.me));
+                expiries = expiries.join(Expiries::one(self.stamp(), times, None));
+            }
+            Some(Expiry::OfItem) => {
+                let due_ms = state.value.as_ref().and_then(|value| self.values.time_of(kind, value));
+                let due = Stamp::at(due_ms.map_or(self.now, WallMs), self.me);
+                let times = Times::new(state.time_set_at().max(cut), due);
+                expiries = expiries.join(Expiries::one(self.stamp(), None, times));
+            }
+            None => {}
         }
         let commanded = item.filter(|_| !expiries.is_empty()).map(|item| Commanded { item, expiries });
-        self.ledger.change(address, |own| own.set_commanded(commanded));
+        let bytes = commanded.as_ref().map_or(0, |kept| size_of::<Commanded>() + kept.item.outside_bytes());
+        if commanded.is_some() || state.commanded().is_some() {
+            self.ledger.change(address, |own| own.set_commanded(commanded));
+        }
+        bytes
     }
 }
 
@@ -223,8 +288,12 @@ impl Merge<'_> {
         {
             return None;
         }
-        let theirs =
-            Expiries::of(other, self.write.ledger.clear(address.key, kind).as_deref(), self.senders_cut);
+        let theirs = Expiries::of(
+            other,
+            kind,
+            self.write.ledger.clear(address.key, kind).as_deref(),
+            self.senders_cut,
+        );
         self.join_commanded((address, kind), own, (other, theirs))
     }
 
@@ -248,7 +317,7 @@ impl Merge<'_> {
         if clear.version <= own.version {
             return self.join_commanded((address, kind), own, (&Item::default(), Expiries::default()));
         }
-        self.join_commanded((address, kind), own, (clear, Expiries::of(clear, None, Stamp::default())))
+        self.join_commanded((address, kind), own, (clear, Expiries::of(clear, kind, None, Stamp::default())))
     }
 
     fn join_commanded(
@@ -258,7 +327,7 @@ impl Merge<'_> {
         (other, theirs): (&Item, Expiries),
     ) -> Option<Commanded> {
         let Write { ledger, values, .. } = &self.write;
-        let expiries = Expiries::of(own, ledger.clear(address.key, kind).as_deref(), ledger.cut());
+        let expiries = Expiries::of(own, kind, ledger.clear(address.key, kind).as_deref(), ledger.cut());
         if expiries.is_empty() && theirs.is_empty()
             || !ledger.has_writers()
             || ledger.has_ranges(address.key, kind)
@@ -266,12 +335,12 @@ impl Merge<'_> {
         {
             return None;
         }
-        let mut sent = other.without(&theirs, self.senders_cut)?;
+        let mut sent = other.without(kind, &theirs, self.senders_cut)?;
         // A value without a stamp may be the old one of a restored region.
         if sent.version == Version::default() && other.commanded().is_none() {
             (sent.value, sent.is_written) = (None, false);
         }
-        let item = own.without(&expiries, ledger.cut())?.joined_with(&sent, self.context(kind))?;
+        let item = own.without(kind, &expiries, ledger.cut())?.joined_with(&sent, self.context(kind))?;
         Some(Commanded { item, expiries: expiries.join(theirs) })
     }
 
@@ -289,8 +358,16 @@ impl Merge<'_> {
             merged.set_commanded(None);
             return merged;
         };
+        if commanded.expiries.of_key.is_none() {
+            let merged = merge(self, own.clone());
+            return self.undo_run_outs(kind, [&own, other], merged, commanded);
+        }
         let is_refused = commanded.expiries.are_refused();
         let mut former = self.former_if_refused((key, kind), &own, other, &commanded);
+        if !is_refused && former.is_some() && !self.outlives_run_outs(kind, &[&own, other], &commanded) {
+            // The key lives on, and the item may not.
+            return self.merge_commanded((key, kind), (own, other), None, merge);
+        }
         if !is_refused && former.is_none() {
             let mut merged = merge(self, own.clone());
             let is_new = merged.version > own.version.max(other.version);
@@ -318,7 +395,13 @@ impl Merge<'_> {
     }
 
     /// Merges two states of a counter whose expiries are refused.
-    fn show_commanded(&mut self, kind: Kind, own: &mut Item, other: &Item, mut commanded: Commanded) {
+    pub(crate) fn show_commanded(
+        &mut self,
+        kind: Kind,
+        own: &mut Item,
+        other: &Item,
+        mut commanded: Commanded,
+    ) {
         let has_two_values = own.version == other.version && own.value != other.value;
         own.merge(other);
         own.unsent = None;
@@ -338,9 +421,11 @@ impl Merge<'_> {
             own.version = if value.is_some() { revived } else { revived.removed(Stamp::default()) };
             self.received.revived += usize::from(value.is_some());
             // No command has removed what belongs to a former key.
-            let Expiries { known, former, .. } = &commanded.expiries;
-            own.expired = (value.is_none() && !former.is_empty()).then_some(*known);
+            let Expiries { of_key, former, .. } = &commanded.expiries;
+            own.expired = of_key.filter(|_| value.is_none() && !former.is_empty()).map(|times| times.known);
             (own.is_written, own.value, own.origin) = (value.is_some(), value, Stamp::default());
+            own.kept_time = item.kept_time;
+            own.kept_value = item.value_written_at().filter(|_| own.version.is_retimed()).unwrap_or_default();
             own.drop_floors();
         }
         own.set_commanded(Some(commanded));

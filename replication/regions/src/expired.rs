@@ -4,11 +4,11 @@
 //! A key that a region has made since the expiry is another key, and gets nothing of the expired one.
 
 use crate::address::{Address, OwnedAddress, Part};
+use crate::commanded::Expiry;
 use crate::evicted::removal_of;
 use crate::forgotten::Forgotten;
 use crate::item::{Context, Item, Version};
 use crate::receive::Merge;
-use crate::rewritten::Spared;
 use crate::timed::value_ms;
 use crate::{Kind, Stamp, Write};
 use proto::WallMs;
@@ -64,9 +64,7 @@ impl Unsent {
         let state = &*state;
         let both = self.item.value.as_ref().zip(state.value.as_ref());
         let union = both.and_then(|(own, other)| context.values.union(context.kind, own, other));
-        if self.item.join_rewritten(state, Spared::All, context).is_none() {
-            self.item.merge(state);
-        }
+        self.item.join(state, context);
         if union.is_some() {
             self.item.value = union;
         }
@@ -167,8 +165,9 @@ impl Write<'_> {
         let Some(kind) = self.values.kind(key).filter(|kind| !self.values.has_home(*kind)) else { return 0 };
         let live = Vec::from_iter(self.ledger.live_items(key, kind).map(|(own, _)| OwnedAddress::new(own)));
         let (key_time, mut bytes) = (self.time_of_expiry(key), 0);
+        let due = self.values.expiry(key).map_or(self.now, WallMs);
         for address in live {
-            self.keep_commanded(address.get(), kind, Some(key_time));
+            bytes += self.keep_commanded(address.get(), kind, Some(Expiry::OfKey { known: key_time, due }));
             bytes += self.keep_state(address.get(), kind, Some(key_time));
         }
         bytes
@@ -176,7 +175,8 @@ impl Write<'_> {
 
     /// The same before [`Write::expire_item`].
     pub fn keep_unsent_item(&mut self, key: &[u8], kind: Kind, name: &[u8]) -> usize {
-        self.keep_state(Address::item(key, kind, name), kind, None)
+        let address = Address::item(key, kind, name);
+        self.keep_commanded(address, kind, Some(Expiry::OfItem)) + self.keep_state(address, kind, None)
     }
 
     fn keep_state(&mut self, address: Address<'_>, kind: Kind, key_time: Option<Stamp>) -> usize {

@@ -2,7 +2,7 @@
 //!
 //! A region does not know the keys of the others. So it keeps what it shows, and the others do the same with its decision.
 
-use crate::commanded::Commanded;
+use crate::commanded::{Commanded, Times};
 use crate::item::{Item, Version};
 use crate::receive::Merge;
 use crate::totals::{Total, Totals};
@@ -34,13 +34,14 @@ impl Merge<'_> {
         commanded: &Commanded,
     ) -> Option<Former> {
         let (expiries, has_key) = (&commanded.expiries, self.write.values.kind(key) == Some(kind));
+        let Times { known, due } = expiries.of_key?;
         let (is_back, is_back_there) = (self.is_back(kind, own), self.is_back(kind, other));
         // An expiry below a revival takes nothing from that (R40), whichever time it has known.
         let is_below = expiries.are_refused() && is_back && own.version > expiries.former.version;
-        if !has_key && !other.is_live() || !is_below && !self.refuses_expiry(key, expiries.known) {
+        if !has_key && !other.is_live() || !is_below && !self.refuses_expiry(key, known) {
             return None;
         }
-        if self.has_only_one_key((key, kind), if own.is_live() { own } else { other }, commanded) {
+        if self.has_only_one_key((key, kind), if own.is_live() { own } else { other }, &commanded.item, due) {
             return Some(Former { stamp: expiries.former.stamp, ..Former::default() });
         }
         // The region that has revived it has decided already.
@@ -87,8 +88,8 @@ impl Merge<'_> {
     }
 
     /// Whether the key here is the one of all these expiries. `shown`: the state here, or else the one that arrives.
-    fn has_only_one_key(&self, (key, kind): (&[u8], Kind), shown: &Item, commanded: &Commanded) -> bool {
-        let (item, due) = (&commanded.item, commanded.expiries.due);
+    /// `item`: what commands have made of both.
+    fn has_only_one_key(&self, (key, kind): (&[u8], Kind), shown: &Item, item: &Item, due: Stamp) -> bool {
         // A write after the expiry time replaces the increments that have expired.
         let is_write = item.is_written && !item.is_sum() && !item.version.is_revived();
         if self.key_made_at(key) > due || is_write && item.version_of_value().stamp > due {

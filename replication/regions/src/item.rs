@@ -76,7 +76,7 @@ pub(crate) struct Counter {
     pub seen: Totals,
     /// Of a removal by expiry: it takes nothing above these, whatever it has seen (`floors.rs`). Only slots with writers keep them.
     pub floors: Option<Box<Totals>>,
-    /// Around an expiry of its key (R41).
+    /// Around an expiry (R41).
     pub commanded: Option<Box<Commanded>>,
 }
 
@@ -119,6 +119,10 @@ pub(crate) struct Item {
     /// Of an expiry time: see [`Item::key_made_at`]. Of a counter: the increment that has made it, unless that follows a
     /// removal by a command or by its key's expiry. Only slots with writers keep it.
     pub born: Stamp,
+    /// Of a write that has left the item's own expiry time as it was: the change that has set that time (R42). Otherwise the default.
+    pub kept_time: Stamp,
+    /// Of an item with a new time: see [`Item::value_written_at`]. Only slots with writers keep it.
+    pub kept_value: Stamp,
     pub unsent: Option<Box<Unsent>>,
     /// Of a whole value. Only slots with writers keep it.
     pub seen_ranges: Option<Box<SeenRanges>>,
@@ -144,6 +148,8 @@ impl Item {
                 && self.origin == Stamp::default()
                 && self.edited.is_none()
                 && self.born == Stamp::default()
+                && self.kept_time == Stamp::default()
+                && self.kept_value == Stamp::default()
                 && self.unsent.is_none()
                 && self.seen_ranges.is_none()
         })
@@ -211,6 +217,7 @@ impl Item {
     /// Whether a merge would give another state more than marks for sending.
     pub fn has_news_for(&self, other: &Item) -> bool {
         self.version > other.version
+            || self.version == other.version && self.kept_time > other.kept_time
             || self.has_added_more_than(other)
             || self.has_seen_more_than(other)
             || self.has_seen_more_ranges_than(other)
@@ -246,7 +253,9 @@ impl Item {
 
     /// A write in this region. `value`: `None` if the keyspace has it.
     pub fn write(&mut self, version: Version, value: Option<Vec<u8>>, stamp: Stamp) {
+        self.kept_value = self.value_written_at().filter(|_| version.is_retimed()).unwrap_or_default();
         (self.version, self.value, self.is_written, self.expired) = (version, value, true, None);
+        self.kept_time = Stamp::default();
         self.set_commanded(None);
         self.see_totals(stamp);
     }
@@ -264,7 +273,7 @@ impl Item {
             self.version = self.version.revived(stamp.region());
         }
         (self.version, self.value, self.is_written) = (self.version.removed(cut), None, false);
-        self.expired = expired;
+        (self.expired, self.kept_time) = (expired, Stamp::default());
         if expired.is_none() || self.commanded().is_some_and(|kept| kept.expiries.are_refused()) {
             self.set_commanded(None);
         }
@@ -364,11 +373,13 @@ impl Item {
             let expired = other.expired.filter(|_| !is_final);
             (self.version, self.is_written, self.expired) = (other.version, other.is_written, expired);
             self.value.clone_from(&other.value);
-            self.born = other.born;
+            (self.born, self.kept_time, self.kept_value) = (other.born, other.kept_time, other.kept_value);
             self.drop_floors();
         } else if other.version == self.version {
             // A removal by a command cannot be refused.
             self.expired = self.expired.zip(other.expired).map(|(own, other)| own.max(other));
+            self.kept_time = self.kept_time.max(other.kept_time);
+            self.kept_value = self.kept_value.max(other.kept_value);
         }
         if !self.is_removed_by_expiry() {
             self.drop_floors();

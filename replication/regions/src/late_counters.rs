@@ -7,6 +7,7 @@
 //! has passed them and the counter can expire, the link stops (R36).
 
 use crate::address::OwnedAddress;
+use crate::commanded::Expiries;
 use crate::item::Item;
 use crate::lineage::{Lineage, Presence};
 use crate::restamp::with_stamps;
@@ -130,8 +131,11 @@ impl Item {
                 all.remove(&time);
             }
         }
-        for time in self.commanded().iter().flat_map(|kept| [kept.expiries.known, kept.expiries.due]) {
-            all.remove(&time);
+        if let Some(Expiries { of_key, of_item, .. }) = self.commanded().map(|kept| &kept.expiries) {
+            let of_key = of_key.iter().flat_map(|times| [times.known, times.due]);
+            for time in of_key.chain(of_item.map(|times| times.due)) {
+                all.remove(&time);
+            }
         }
         all
     }

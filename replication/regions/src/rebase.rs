@@ -557,7 +557,7 @@ impl Sieve<'_> {
                         |sent: &&Item| sent.version.is_removed() || sent.born > item.version.stamp;
                     theirs.items.get(name).is_some_and(lives)
                         && !theirs.records.get(&(part, name)).is_some_and(is_made_anew)
-                        && self.of(item.version.stamp) != Presence::Missing
+                        && self.of(item.time_set_at()) != Presence::Missing
                 }
                 _ if item.expired == Some(RECALL) => false,
                 _ => {
@@ -635,6 +635,16 @@ impl Sieve<'_> {
             && item.retimed_write().is_some_and(|write| self.of(write) == Presence::Present)
         {
             self.take_value(item, (kind, theirs.items.get(name)), record, values);
+        }
+        if !is_new {
+            (item.kept_time, item.kept_value) = (Stamp::default(), Stamp::default());
+        } else if let (Part::Item(kind), None) = (part, record)
+            && item.kept_time != Stamp::default()
+            && self.of(item.kept_time) == Presence::Present
+            && let Some((own, shown)) = item.value.as_deref().zip(theirs.items.get(name))
+        {
+            // The time that it has kept may be an old one (R42).
+            item.value = Some(values.with_time_of(kind, Some(own), shown));
         }
         Some(is_new || item.counter.is_some())
     }

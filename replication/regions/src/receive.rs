@@ -294,13 +294,19 @@ impl<'a> Merge<'a> {
     }
 
     #[inline]
-    pub(crate) fn merge_states(
-        &mut self,
-        address: Address<'_>,
-        kind: Kind,
-        mut own: Item,
-        other: &Item,
-    ) -> Item {
+    pub(crate) fn merge_states(&mut self, address: Address<'_>, kind: Kind, own: Item, other: &Item) -> Item {
+        let Some(time) = own.later_time(other, self.context(kind)) else {
+            return self.merge_values(address, kind, own, other);
+        };
+        let mut merged = self.merge_values(address, kind, own, other);
+        if merged.take_time(&time, self.context(kind)) {
+            merged.changes.set(self.write.me, self.write.stamp());
+        }
+        merged
+    }
+
+    #[inline]
+    fn merge_values(&mut self, address: Address<'_>, kind: Kind, mut own: Item, other: &Item) -> Item {
         if self.stays_removed(address, kind, &own, other) {
             own.merge(other);
             own.remove(self.write.ledger.cut(), None, self.write.stamp());

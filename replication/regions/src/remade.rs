@@ -13,7 +13,7 @@ use crate::{Cause, Kind, Region, RegionLedger, Stamp, Values, Write};
 use proto::WallMs;
 
 /// Before all stamps, and not the default.
-const LONG_AGO: Stamp = Stamp::from_bits(1);
+pub(crate) const LONG_AGO: Stamp = Stamp::from_bits(1);
 
 impl Item {
     /// Of an expiry time: when its key was made, if that may be after another region's expiry.

@@ -79,6 +79,7 @@ pub(crate) fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) ->
     (new.version.stamp, new.expired) = (renew(item.version.stamp), item.expired.map(&mut *renew));
     (new.origin, new.edited) = (renew(item.origin), item.edited.map(&mut *renew));
     new.born = renew(item.born);
+    (new.kept_time, new.kept_value) = (renew(item.kept_time), renew(item.kept_value));
     if let Some(unsent) = &mut new.unsent {
         (unsent.at, unsent.key_time) = (renew(unsent.at), unsent.key_time.map(&mut *renew));
         unsent.last = renew(unsent.last);
@@ -89,9 +90,10 @@ pub(crate) fn with_stamps(item: &Item, renew: &mut dyn FnMut(Stamp) -> Stamp) ->
         renew_each([&mut seen.by_write, &mut seen.by_any], renew);
     }
     if let Some(kept) = new.counter.as_mut().and_then(|counter| counter.commanded.as_mut()) {
-        let Expiries { made, refused, known, due, first, last, former } = &mut kept.expiries;
+        let Expiries { made, refused, of_key, of_item, first, last, former } = &mut kept.expiries;
         renew_each([made, refused], renew);
-        for stamp in [known, due, first, last, &mut former.stamp, &mut former.version.stamp] {
+        let times = of_key.iter_mut().chain(of_item).flat_map(|times| [&mut times.known, &mut times.due]);
+        for stamp in times.chain([first, last, &mut former.stamp, &mut former.version.stamp]) {
             *stamp = renew(*stamp);
         }
         kept.item = with_stamps(&kept.item, renew);

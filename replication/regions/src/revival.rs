@@ -53,7 +53,7 @@ impl Merge<'_> {
         // Increments on top of an earlier removal stay by themselves.
         if shown.is_some() || !own.version.is_removed() {
             taken.write(version, shown, self.write.stamp());
-            taken.is_written = taken.value.is_some();
+            (taken.is_written, taken.kept_time) = (taken.value.is_some(), own.kept_time);
             taken.join_totals(own);
             *own = taken;
         }

@@ -5,7 +5,7 @@
 
 use crate::Stamp;
 use crate::forgotten::Forgotten;
-use crate::item::{Context, Item};
+use crate::item::{Context, Item, Version};
 use crate::timed::{retimed, value_ms};
 use crate::totals::Totals;
 use std::cmp::Ordering;
@@ -28,6 +28,17 @@ pub(crate) enum Spared {
 }
 
 impl Item {
+    /// Merges two states that no region shows, so that none has to send the result.
+    pub(crate) fn join(&mut self, other: &Item, context: Context<'_>) {
+        let time = self.later_time(other, context);
+        if self.join_rewritten(other, Spared::All, context).is_none() {
+            self.merge(other);
+        }
+        if let Some(time) = time {
+            self.take_time(&time, context);
+        }
+    }
+
     /// Merges two states of which the greater is a new time or a revival. `None`: a plain merge does, and nothing has changed.
     pub(crate) fn join_rewritten(
         &mut self,
@@ -53,27 +64,35 @@ impl Item {
         let is_known = is_like(loser, winner);
         self.merge(other);
         (self.version, self.born, self.is_written) = (joined.version, joined.born, joined.value.is_some());
-        self.value = joined.value;
+        (self.value, self.kept_value) = (joined.value, joined.kept_value);
         Some(if is_known { Joined::Known } else { Joined::New })
     }
 
     /// The version and value that a new time has beside a lower state. The later value stays.
     fn with_later_value(&self, lower: &Item, context: Context<'_>) -> Option<Item> {
         let (timed, later) = (self.value.as_deref()?, retimed(self.version.stamp, value_ms(lower.version)));
-        let (mut version, mut born) = (self.version, self.born);
-        let value = match later.turns.cmp(&version.turns) {
+        let (mut version, mut born, mut kept_value) = (self.version, self.born, self.kept_value);
+        let by_version = later.turns.cmp(&version.turns);
+        let order = lower.value_written_at().zip(self.value_written_at()).map(|(lower, own)| lower.cmp(&own));
+        let order = order.filter(|order| order.is_ne()).unwrap_or(by_version);
+        let value = match order {
             _ if lower.is_removed_by_command() => self.value_with_seen_by(lower, context),
             // `prolonged.rs` has undone an expiry of this very item.
             _ if lower.version.is_removed() || !lower.is_written => self.value.clone(),
-            Ordering::Greater if self.has_missed(lower, context.forgotten.cut) => {
-                (version, born) = (later, lower.born);
-                lower.value_beside(self, value_ms(lower.version), context)
+            Ordering::Greater if order != by_version || self.has_missed(lower, context.forgotten.cut) => {
+                version = if by_version.is_gt() {
+                    later
+                } else {
+                    Version { turns: version.turns.saturating_add(2), ..later }
+                };
+                (born, kept_value) = (lower.born, lower.value_written_at().unwrap_or_default());
+                lower.value_beside(self, lower.value_stamp(), context)
             }
-            Ordering::Less => self.value_beside(lower, value_ms(version), context),
+            Ordering::Less => self.value_beside(lower, self.value_stamp(), context),
             _ => self.same_value(lower, context),
         };
         let value = Some(context.values.with_time_of(context.kind, value.as_deref(), timed));
-        Some(Item { version, value, born, ..Item::default() })
+        Some(Item { version, value, born, kept_value, ..Item::default() })
     }
 
     /// The same for a revival.
@@ -88,15 +107,21 @@ impl Item {
             }
             _ => self.value_beside(lower, None, context),
         };
-        Some(Item { version: self.version, value, born: self.born, ..Item::default() })
+        Some(Item {
+            version: self.version,
+            value,
+            born: self.born,
+            kept_value: self.kept_value,
+            ..Item::default()
+        })
     }
 
     /// Of two states of one written value. All regions choose alike.
     fn same_value(&self, lower: &Item, context: Context<'_>) -> Option<Vec<u8>> {
         let expiries = [self, lower].into_iter().filter_map(|item| Some(item.unsent.as_ref()?.at.time()));
-        let made_anew_ms = expiries.filter(|at| *at <= self.born.time()).max().map(|at| at.0);
-        let own = || self.value_beside(lower, made_anew_ms, context);
-        let other = || lower.value_beside(self, made_anew_ms, context);
+        let made_anew = expiries.filter(|at| *at <= self.born.time()).max().map(Stamp::before_all_at);
+        let own = || self.value_beside(lower, made_anew, context);
+        let other = || lower.value_beside(self, made_anew, context);
         let (forgotten, cut) = (context.forgotten, context.forgotten.cut);
         match (self.would_lose_to(lower, forgotten), lower.would_lose_to(self, forgotten)) {
             (true, false) => other(),
@@ -112,17 +137,17 @@ impl Item {
         self.as_seen_by(other).shown(context.kind, context.values)
     }
 
-    /// The same with those that it lacks. Increments from before `since_ms` belong to a value that is replaced.
+    /// The same with those that it lacks. Increments from before `since` belong to a value that is replaced.
     pub(crate) fn value_beside(
         &self,
         other: &Item,
-        since_ms: Option<i64>,
+        since: Option<Stamp>,
         context: Context<'_>,
     ) -> Option<Vec<u8>> {
         let mut all = self.clone();
         all.join_totals_behind(other, context.forgotten);
         if let Some((own, theirs)) = all.counter.as_mut().zip(other.counter.as_ref()) {
-            own.seen.join(&theirs.seen.before(since_ms));
+            own.seen.join(&theirs.seen.before(since));
             own.seen.join(&self.forgotten_in_part(other, context.forgotten.cut));
         }
         all.value_with_seen_by(other, context)

@@ -56,6 +56,10 @@ impl Stamp {
     pub fn at(time: WallMs, region: Region) -> Stamp {
         Stamp::default().next(region, time)
     }
+    /// No region gives a lower stamp at that time.
+    pub(crate) fn before_all_at(time: WallMs) -> Stamp {
+        Stamp::at(time, Region::new(0).expect("the first"))
+    }
     pub fn region(self) -> Region {
         Region::new((self.0 & REGION_MASK) as u8).expect("four bits")
     }

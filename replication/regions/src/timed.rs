@@ -43,6 +43,18 @@ impl Item {
         write.filter(|_| self.version.is_retimed())
     }
 
+    /// The exact write of its value. A new time has only the millisecond in its version, and each revival adds one to that.
+    /// `None`: all regions have the value, or it is not known.
+    pub(crate) fn value_written_at(&self) -> Option<Stamp> {
+        let written = if self.version.turns >= SETTLED { self.kept_value } else { self.version.stamp };
+        (written != Stamp::default()).then_some(written)
+    }
+
+    /// The same, or else a stamp of about that time.
+    pub(crate) fn value_stamp(&self) -> Option<Stamp> {
+        self.value_written_at().or_else(|| Some(Stamp::before_all_at(WallMs(value_ms(self.version)?))))
+    }
+
     /// Its version, or about that of the write below its new time.
     pub(crate) fn version_of_value(&self) -> Version {
         if !self.version.is_retimed() {
@@ -64,11 +76,17 @@ impl Write<'_> {
     #[doc(hidden)]
     pub fn expire_item(&mut self, key: &[u8], kind: Kind, name: &[u8]) {
         let (address, me, cut) = (Address::item(key, kind, name), self.me, self.ledger.cut());
-        let Item { version, unsent, .. } = self.ledger.record(address).unwrap_or_default().into_owned();
+        let before = self.ledger.record(address).unwrap_or_default().into_owned();
+        let commanded = before
+            .commanded()
+            .filter(|kept| kept.expiries.of_item.is_some() && !kept.expiries.are_refused())
+            .cloned();
         self.remove(key, kind, name);
         // It stands right behind the write that has set the time, and not behind the increments since. So any later write wins.
         self.ledger.change(address, |item| {
-            (item.version, item.expired, item.unsent) = (version.removed(cut), item.changes.get(me), unsent)
+            (item.version, item.expired) = (before.version.removed(cut), item.changes.get(me));
+            (item.kept_time, item.unsent) = (before.kept_time, before.unsent);
+            item.set_commanded(commanded);
         });
     }
 
@@ -106,8 +124,10 @@ impl Item {
         self.value = self.counter.as_ref().map(|_| values.with_time_of(kind, self.value.as_deref(), value));
         // A counter that increments have made has no value of its own, so any other is later.
         let value_ms = value_ms(self.version).filter(|_| self.is_written || self.born == Stamp::default());
+        self.kept_value =
+            self.value_written_at().filter(|_| has_writers && value_ms.is_some()).unwrap_or_default();
         (self.version, self.is_written, self.expired) = (retimed(stamp, value_ms), true, None);
-        self.origin = Stamp::default();
+        (self.origin, self.kept_time) = (Stamp::default(), Stamp::default());
         self.changes.set(stamp.region(), stamp);
     }
 }
@@ -115,7 +135,7 @@ impl Item {
 impl Merge<'_> {
     /// Whether `removal` is by the time that an item has here too, and that time is far from due (R26).
     pub(crate) fn is_early(&self, kind: Kind, own: &Item, removal: &Item) -> bool {
-        let removed = removal.version.stamp;
+        let removed = removal.time_set_at();
         let is_same = removed <= own.changes.of(removed.region()).max(self.cut());
         let time = || self.write.values.time_of(kind, &self.write.shown(kind, own)?);
         is_same && time().is_some_and(|at_ms| at_ms > self.write.now.0 + EARLY_MS)

@@ -62,9 +62,9 @@ impl Totals {
         }
         earlier
     }
-    /// Those whose last increment is older than this time.
-    pub fn before(&self, at_ms: Option<i64>) -> Totals {
-        Totals(self.iter().filter(|(_, total)| Some(total.last.time().0) < at_ms).collect())
+    /// Those whose last increment is older than this stamp.
+    pub fn before(&self, stamp: Option<Stamp>) -> Totals {
+        Totals(self.iter().filter(|(_, total)| Some(total.last) < stamp).collect())
     }
     /// Whether it has an increment that `other` lacks.
     pub fn has_more_than(&self, other: Option<&Totals>) -> bool {

@@ -4,7 +4,7 @@
 //! Invariant: whatever is decoded can be merged without a panic, and no length that the bytes claim reserves memory.
 
 use crate::address::{Address, OwnedAddress, Part};
-use crate::commanded::{Commanded, Expiries};
+use crate::commanded::{Commanded, Expiries, Times};
 use crate::expired::Unsent;
 use crate::former::Former;
 use crate::item::{Counter, Item, Version};
@@ -151,6 +151,8 @@ mod has {
     pub const FLOORS: u8 = 1 << 3;
     pub const SEEN_RANGES: u8 = 1 << 4;
     pub const COMMANDED: u8 = 1 << 5;
+    pub const KEPT_TIME: u8 = 1 << 6;
+    pub const KEPT_VALUE: u8 = 1 << 7;
 }
 
 /// One number has a batch's region and writer. A release without writers knows no such region, and refuses the batch.
@@ -333,6 +335,8 @@ impl<'a> Out<'a> {
             (has::FLOORS, item.floors().is_some()),
             (has::SEEN_RANGES, item.seen_ranges.is_some()),
             (has::COMMANDED, item.commanded().is_some()),
+            (has::KEPT_TIME, item.kept_time != Stamp::default()),
+            (has::KEPT_VALUE, item.kept_value != Stamp::default()),
         ]);
         let has_writers = item.origin != Stamp::default() || more != 0 || item.has_writers();
         let fields = [
@@ -366,8 +370,10 @@ impl<'a> Out<'a> {
             if let Some(edited) = item.edited {
                 self.stamp(edited);
             }
-            if item.born != Stamp::default() {
-                self.stamp(item.born);
+            for stamp in [item.born, item.kept_time, item.kept_value] {
+                if stamp != Stamp::default() {
+                    self.stamp(stamp);
+                }
             }
             if let Some(unsent) = &item.unsent {
                 self.stamp(unsent.at);
@@ -386,10 +392,17 @@ impl<'a> Out<'a> {
                 self.stamps(&seen.by_any);
             }
             if let Some(Commanded { item, expiries }) = item.commanded() {
-                let Expiries { made, refused, known, due, first, last, former } = expiries;
+                let Expiries { made, refused, of_key, of_item, first, last, former } = expiries;
                 self.stamps(made);
                 self.stamps(refused);
-                for stamp in [known, due, first, last, &former.stamp, &former.version.stamp] {
+                for times in [of_key, of_item] {
+                    self.number(times.is_some());
+                    if let Some(Times { known, due }) = times {
+                        self.stamp(*known);
+                        self.stamp(*due);
+                    }
+                }
+                for stamp in [first, last, &former.stamp, &former.version.stamp] {
                     self.stamp(*stamp);
                 }
                 self.number(former.version.turns);
@@ -540,11 +553,16 @@ impl<'a> In<'a> {
         if has(has::WRITERS) {
             item.origin = self.stamp()?;
             let more = self.number::<u8>()?;
-            let known = has::EDITED | has::BORN | has::FLOORS | has::SEEN_RANGES;
-            require(more & !(known | if is_outer { has::UNSENT | has::COMMANDED } else { 0 }) == 0)?;
+            require(is_outer || more & (has::UNSENT | has::COMMANDED) == 0)?;
             item.edited = (more & has::EDITED != 0).then(|| self.stamp()).transpose()?;
             if more & has::BORN != 0 {
                 item.born = self.stamp()?;
+            }
+            if more & has::KEPT_TIME != 0 {
+                item.kept_time = self.stamp()?;
+            }
+            if more & has::KEPT_VALUE != 0 {
+                item.kept_value = self.stamp()?;
             }
             item.unsent = (more & has::UNSENT != 0).then(|| self.unsent()).transpose()?;
             if more & has::FLOORS != 0 {
@@ -571,15 +589,18 @@ impl<'a> In<'a> {
     #[inline(never)]
     fn commanded(&mut self) -> Result<Box<Commanded>, Damaged> {
         let (made, refused) = (self.stamps()?, self.stamps()?);
-        let (known, due, first, last) = (self.stamp()?, self.stamp()?, self.stamp()?, self.stamp()?);
+        let (of_key, of_item, first, last) = (self.times()?, self.times()?, self.stamp()?, self.stamp()?);
         let (stamp, mut version) = (self.stamp()?, Version::written(self.stamp()?));
         version.turns = self.number()?;
         let former = Former { version, totals: self.totals(true)?, stamp };
         let item = self.kept_item()?;
         Ok(Box::new(Commanded {
             item,
-            expiries: Expiries { made, refused, known, due, first, last, former },
+            expiries: Expiries { made, refused, of_key, of_item, first, last, former },
         }))
+    }
+    fn times(&mut self) -> Result<Option<Times>, Damaged> {
+        self.flag()?.then(|| Ok(Times { known: self.stamp()?, due: self.stamp()? })).transpose()
     }
 
     #[inline(never)]

@@ -36,6 +36,8 @@ pub(crate) enum Note {
     Gone(Range<usize>),
     /// Precedes its [`Note::Written`]: it was removed since its own time had come.
     RunOut(Range<usize>),
+    /// Precedes its [`Note::Written`]: it has the expiry time that it had.
+    KeptTime(Range<usize>),
     /// The item was written or removed, unless it still has this value.
     Had(Range<usize>, Option<Vec<u8>>),
     /// The item has this value, and a number is about to be added.

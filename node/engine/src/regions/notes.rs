@@ -71,6 +71,15 @@ impl Keys<'_> {
         self.note_written(key, names);
     }
 
+    /// These items, which are about to be noted as written, have kept their expiry times.
+    #[inline]
+    pub(crate) fn note_kept_times(&mut self, key: &[u8], names: &[&[u8]]) {
+        for name in names.iter().take_while(|_| self.regions.is_some()) {
+            let name = self.effects.notes.keep(name);
+            self.effects.notes.add(key, Note::KeptTime(name));
+        }
+    }
+
     /// These items may be about to change. Those that keep their value are not written.
     #[inline]
     pub(crate) fn will_change<N: AsRef<[u8]>>(

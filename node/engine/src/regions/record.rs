@@ -375,10 +375,13 @@ impl<'a> Recorder<'a> {
     ) {
         let (key, mut gone, mut run_out) = (self.key, BTreeSet::new(), BTreeSet::new());
         // Those that have run out, and that the command has made anew.
-        let mut made_anew = BTreeSet::new();
+        let (mut made_anew, mut kept_times) = (BTreeSet::new(), BTreeSet::new());
         for noted in notes {
             if let Note::RunOut(name) = &noted.note {
                 run_out.insert(&bytes[name.clone()]);
+            }
+            if let Note::KeptTime(name) = &noted.note {
+                kept_times.insert(&bytes[name.clone()]);
             }
             if let (Note::Bits(bits), Some(ValueRef::Str(string))) =
                 (&noted.note, after.map(|entry| entry.value()))
@@ -429,18 +432,22 @@ impl<'a> Recorder<'a> {
                 Note::Adds(_, old) => match value() {
                     new if new == *old => continue,
                     Some(new) if self.add(kind, name, old, &new) => continue,
+                    Some(_) if kind == kind_of(storage::Kind::Hash) => {
+                        kept_times.insert(name);
+                        true
+                    }
                     new => new.is_some(),
                 },
                 _ => rule.is_some_and(|(rule, value)| rule.has(value, &item)),
             };
             match is_there {
                 true if run_out.contains(name) => _ = made_anew.insert(name),
-                true => self.write().put(key, kind, name, b""),
+                true => self.put(kind, name, kept_times.contains(name)),
                 false => _ = gone.insert(name),
             }
         }
         for name in made_anew {
-            self.write().put(key, kind, name, b"");
+            self.put(kind, name, kept_times.contains(name));
         }
         for (number, name) in gone.iter().enumerate() {
             self.shadow.is_last = after.is_none() && number + 1 == gone.len();
@@ -451,6 +458,15 @@ impl<'a> Recorder<'a> {
         }
         if after.is_none() {
             self.extras.delete(key);
+        }
+    }
+
+    fn put(&mut self, kind: Kind, name: &[u8], keeps_time: bool) {
+        let key = self.key;
+        if keeps_time {
+            self.write().put_keeping_time(key, kind, name, b"");
+        } else {
+            self.write().put(key, kind, name, b"");
         }
     }
 

@@ -15,12 +15,12 @@ const LINES: [[&str; 3]; 3] = [
     ["HINCRBY k f", "HSET k f", "HDEL k f"],
 ];
 
-struct Story {
-    world: World,
-    rng: Rng,
-    lines: [&'static str; 3],
-    has_writes: bool,
-    steps: String,
+pub struct Story {
+    pub world: World,
+    pub rng: Rng,
+    pub lines: [&'static str; 3],
+    pub has_writes: bool,
+    pub steps: String,
 }
 
 impl Story {
@@ -50,21 +50,21 @@ impl Story {
             _ => format!("{add} {number}"),
         }
     }
-    fn run(&mut self, at: u8, line: &str) {
+    pub fn run(&mut self, at: u8, line: &str) {
         self.world.run(at, line);
         self.steps += &format!("[{at}: {line}] ");
     }
-    fn wait(&mut self, ms: i64) {
+    pub fn wait(&mut self, ms: i64) {
         self.world.now_ms += ms;
         self.steps += &format!("[{ms} ms pass] ");
     }
-    fn flow(&mut self, flows_max: usize) {
+    pub fn flow(&mut self, flows_max: usize) {
         self.steps += &flow_at_random(&mut self.world, &mut self.rng, flows_max);
     }
-    fn shown_in(&self, at: u8) -> u64 {
+    pub fn shown_in(&self, at: u8) -> u64 {
         additions_in(&self.world.sites[&at])
     }
-    fn at_rest(&mut self) -> u64 {
+    pub fn at_rest(&mut self) -> u64 {
         text_at_rest(&mut self.world);
         self.shown_in(0)
     }
@@ -116,7 +116,7 @@ fn a_refused_expiry_changes_nothing_in_a_counter() {
 }
 
 /// The increments that other regions have in their records, and that region `at` has never had.
-fn lacked_in(world: &World, at: u8) -> u64 {
+pub fn lacked_in(world: &World, at: u8) -> u64 {
     let (cut, mut all, mut had) = (world.sites[&at].primary.slot.ledger.cut(), 0, 0);
     for (number, site) in &world.sites {
         let records = site.primary.slot.ledger.all_records().filter(|(address, _)| address.key == b"k");

@@ -21,6 +21,8 @@ pub enum Change {
     Remove(Kind, Vec<u8>),
     /// A field with another expiry time.
     Retime(Vec<u8>, Vec<u8>),
+    /// A field with another value, and the expiry time that it had.
+    PutKeepingTime(Vec<u8>, Vec<u8>),
     /// An entry of a list, at this index. `usize::MAX`: at the front.
     Insert(usize, Vec<u8>),
     Delete,
@@ -66,6 +68,11 @@ pub fn changes(maps: &Maps, line: &str) -> Vec<(Vec<u8>, Change)> {
             let new =
                 old.filter(|old| split_time(old).1 != at_ms).map(|old| with_time(split_time(&old).0, at_ms));
             of_key(new.map(|new| Change::Retime(field.into(), new)).into_iter().collect())
+        }
+        ["HSETEX", ..] if own.is_some_and(|own| own != HASH) => vec![],
+        ["HSETEX", _, "KEEPTTL", field, value] => {
+            let at_ms = own.and_then(|_| split_time(&maps.get(key, field.as_bytes())?).1);
+            of_key(vec![Change::PutKeepingTime(field.into(), with_time(value.as_bytes(), at_ms))])
         }
         ["DEL" | "EXPIREAT" | "PERSIST" | "RENAME", ..] if own.is_none() => vec![],
         ["DEL", _] => of_key(vec![Change::Delete]),
@@ -171,7 +178,9 @@ pub fn run_plain(maps: &mut Maps, line: &str) {
                 maps.0.get_mut(&key).unwrap().items = numbered(values);
             }
             Change::Remove(_, name) => maps.remove(&key, &name),
-            Change::Retime(name, value) => maps.set(&key, HASH, &name, &value),
+            Change::Retime(name, value) | Change::PutKeepingTime(name, value) => {
+                maps.set(&key, HASH, &name, &value)
+            }
             Change::Delete => _ = maps.0.remove(&key),
             Change::Expiry(at_ms) => maps.set_expiry(&key, at_ms),
         }

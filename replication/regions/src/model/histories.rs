@@ -59,6 +59,19 @@ pub const WHILE_EXPIRING: [&[&str]; 4] = [
     &["BF.ADD K M", "BF.ADD K I", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "DEL K"],
     &["SETRANGE K I U", "SETBIT K 14 1", "EXPIREAT K T", "EXPIREAT K T", "PERSIST K", "SET K U"],
 ];
+pub const KEEPING_TIMES: &[&str] = &[
+    "HSETEX K KEEPTTL x U",
+    "HSETEX K KEEPTTL x U",
+    "HSET K x U",
+    "HINCRBY K x N",
+    "HINCRBY K x N",
+    "HEXPIREAT K x T",
+    "HEXPIREAT K x T",
+    "HPERSIST K x",
+    "HDEL K x",
+    "EXPIREAT K T",
+    "DEL K",
+];
 
 pub struct History {
     pub world: World,

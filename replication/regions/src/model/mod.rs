@@ -3,10 +3,12 @@
 mod commanded;
 mod commands;
 mod expiries;
+mod field_times;
 mod histories;
 mod maps;
 mod restores;
 mod resyncs;
 mod rounds;
 mod table;
+mod twins;
 mod world;

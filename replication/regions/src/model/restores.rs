@@ -5,7 +5,7 @@
 //! removal: that is counted, and must be rare.
 
 use super::commands::run_plain;
-use super::histories::{History, RANGES, WHILE_EXPIRING, seeds};
+use super::histories::{History, KEEPING_TIMES, RANGES, WHILE_EXPIRING, seeds};
 use super::maps::Maps;
 use super::resyncs::{Commands, Resyncs};
 use super::table::run_lines;
@@ -481,6 +481,17 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         let mut story = Story::new(seed, faults, None);
         story.history.commands = WHILE_EXPIRING[seed as usize % WHILE_EXPIRING.len()].to_vec();
+        story.run();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn writers_agree_on_a_field_whose_writes_keep_its_time() {
+    for seed in seeds(1000) {
+        let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
+        let mut story = Story::new(seed, faults, None);
+        story.history.commands = KEEPING_TIMES.to_vec();
         story.run();
     }
 }

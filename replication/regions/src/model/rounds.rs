@@ -2,7 +2,7 @@
 //!
 //! One region passes on the changes of the others, merged with records that they may have forgotten.
 
-use super::histories::{History, RANGES, WHILE_EXPIRING, seeds};
+use super::histories::{History, KEEPING_TIMES, RANGES, WHILE_EXPIRING, seeds};
 use super::table::run_lines;
 use super::world::{World, region};
 use crate::RegionSet;
@@ -84,6 +84,14 @@ fn regions_agree_after_each_round_of_commands_and_single_batches() {
     let rows = [&WHILE_EXPIRING[..], &[WHILE_EXPIRING[0], &strings]].concat();
     for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135, 4_005_490, 9_508_875]) {
         run_rounds(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run slow-tests"]
+fn regions_agree_after_each_round_of_writes_that_keep_a_time() {
+    for seed in seeds(1000) {
+        run_rounds(seed, Some(KEEPING_TIMES));
     }
 }
 

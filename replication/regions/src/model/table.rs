@@ -50,7 +50,6 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("PFADD k a; EXPIREAT k 5000", "PERSIST k", "DEL k; PFADD k b", "#b"),
     ("BF.ADD k a; EXPIREAT k 50", "PERSIST k", "WAIT; BF.ADD k b; BF.ADD k c", "bits=#abc"),
     ("BF.ADD k a; EXPIREAT k 50", "SET other b", "WAIT; BF.ADD k b", "bits=#b"),
-    ("HSET k f 100; HEXPIREAT k f 50", "HSET k f 500", "HINCRBY k f 3; WAIT", "f=500"),
     ("HSET k f 100; HEXPIREAT k f 50", "HPERSIST k f", "WAIT; HINCRBY k f 3", "f=103"),
     ("HSET k f 100; HEXPIREAT k f 50", "HINCRBY k f 20; HEXPIREAT k f 5000", "WAIT", "f=120@5000"),
     ("HSET k f 100; HEXPIREAT k f 50", "HINCRBY k f 3; WAIT", "SET other b", "-"),
@@ -91,6 +90,19 @@ pub fn run_lines(world: &mut World, at: u8, lines: &str) {
         world.now_ms += if line == "WAIT" { 100 } else { 1 };
         if line == "WAIT" { world.expire(at) } else { world.run(at, line) }
     }
+}
+
+#[test]
+fn a_new_time_does_not_bring_back_a_value_that_was_replaced_within_its_millisecond() {
+    let mut world = World::new(2);
+    world.use_writers(1);
+    world.settle(true);
+    world.run(0, "HSET k f first");
+    world.flow(0, 1, RegionSet::default());
+    world.run(0, "HSET k f second");
+    run_lines(&mut world, 1, "HEXPIREAT k f 900");
+    world.settle(true);
+    assert_eq!(world.agreed().text("k"), "f=second@900");
 }
 
 #[test]

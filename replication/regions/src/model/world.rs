@@ -169,6 +169,7 @@ impl World {
                 Change::Add(kind, name, amount) => _ = write.add(&key, kind, &name, amount),
                 Change::Remove(kind, name) => write.remove(&key, kind, &name),
                 Change::Retime(name, value) => write.retime(&key, HASH, &name, &value),
+                Change::PutKeepingTime(name, value) => write.put_keeping_time(&key, HASH, &name, &value),
                 Change::Insert(index, value) => _ = write.insert(&key, LIST, gap(&places, index), &value),
                 Change::Delete => write.delete(&key),
                 Change::Expiry(at_ms) => write.set_expiry(&key, at_ms),

@@ -370,6 +370,9 @@ fn hsetex(cx: &mut Cx) -> Result<(), Error> {
             }
         }
     })?;
+    if request.has_other_time {
+        cx.keys.note_kept_times(key, &fields);
+    }
     cx.keys.note_written(key, &fields);
     changed(cx.keys, key, notify::HASH, "hset", fields.len());
     cx.keys.name_fields(&fields);

@@ -1,0 +1,138 @@
+//! R41 for the expiry of a counter by its own time, as of a hash field.
+//!
+//! The time is in the record. So any region refuses such an expiry that has a state in which a command has replaced the time.
+//! A write after the expiry time replaces the increments that have expired before it, unless a region has shown them on top of it.
+
+use crate::Kind;
+use crate::commanded::{Commanded, Expiries, Times};
+use crate::former::Former;
+use crate::item::Item;
+use crate::receive::Merge;
+use crate::totals::Totals;
+use proto::WallMs;
+
+impl Merge<'_> {
+    /// Gives `merged` what commands have made of two `states`, if their expiries are refused.
+    #[cold]
+    pub(crate) fn undo_run_outs(
+        &mut self,
+        kind: Kind,
+        states: [&Item; 2],
+        mut merged: Item,
+        mut commanded: Commanded,
+    ) -> Item {
+        if let Some(totals) = self.expired_if_refused(kind, states, &merged, &commanded) {
+            let expiries = &mut commanded.expiries;
+            expiries.refused.join(&expiries.made);
+            if totals != expiries.former.totals {
+                let stamp = self.write.stamp();
+                (expiries.former, expiries.last) = (Former { totals, stamp, ..Former::default() }, stamp);
+                merged.changes.set(self.write.me, stamp);
+            }
+        }
+        if !commanded.expiries.are_refused() {
+            merged.set_commanded(Some(commanded));
+            return merged;
+        }
+        let (before, born) = (merged.clone(), commanded.item.born);
+        self.show_commanded(kind, &mut merged, &before, commanded);
+        if merged.version != before.version {
+            merged.born = born;
+        }
+        merged
+    }
+
+    /// Whether one of these states was there before a counter has first run out, and lives on. Also true if it has not run out.
+    pub(crate) fn outlives_run_outs(&self, kind: Kind, states: &[&Item], commanded: &Commanded) -> bool {
+        let Commanded { item, expiries } = commanded;
+        let Some(Times { due, .. }) = expiries.of_item else { return true };
+        let is_same_item =
+            |state: &Item| state.begun_at() < due.time() && self.has_later_own_time(kind, state, expiries);
+        // A time that was set after the first expiry may be that of an item which was made anew.
+        let is_in_time = item.time_set_at().time() < due.time() && is_same_item(item);
+        // A cut hides when an item was made, and so may a resync.
+        let is_known = self.cut() <= due && !self.write.ledger.is_pending();
+        is_known
+            && self.lives_beyond(kind, item, self.write.now)
+            && states.iter().any(|state| state.is_live() && (is_in_time || is_same_item(state)))
+    }
+
+    /// The increments that stay expired. `None`: this region does not refuse the expiries.
+    fn expired_if_refused(
+        &self,
+        kind: Kind,
+        states: [&Item; 2],
+        merged: &Item,
+        commanded: &Commanded,
+    ) -> Option<Totals> {
+        let Commanded { item, expiries } = commanded;
+        let due = expiries.of_item?.due.time();
+        if self.outlives_run_outs(kind, &[states[0], states[1], merged], commanded) {
+            return Some(Totals::default());
+        }
+        let written = item.value_stamp()?;
+        if !item.is_written
+            || item.is_sum()
+            || written.time() < due
+            || !self.lives_beyond(kind, item, self.write.now)
+        {
+            return None;
+        }
+        let has_not_expired = |state: &&Item| {
+            state.commanded().map_or(state.is_written, |kept| kept.expiries.are_refused())
+                && state.born.time() <= written.time()
+                && self.has_later_own_time(kind, state, expiries)
+        };
+        let mut living = states.into_iter().filter(has_not_expired).peekable();
+        living.peek()?;
+        let mut expired = match expiries.are_refused() {
+            true => expiries.former.totals.clone(),
+            false => merged.counter.as_ref()?.seen.before(Some(written)),
+        };
+        for state in living {
+            state.spare_what_it_shows(&mut expired);
+        }
+        Some(expired)
+    }
+
+    /// Whether a command has replaced the time of these expiries in a state, by one that has not come.
+    fn has_later_own_time(&self, kind: Kind, state: &Item, expiries: &Expiries) -> bool {
+        !state.is_removed_by_expiry()
+            && expiries.of_item.is_some_and(|times| state.time_set_at() > times.known)
+            && self.lives_beyond(kind, state, self.write.now.max(expiries.made.greatest().time()))
+    }
+
+    /// Whether a state has no time of its own, or a later one.
+    pub(crate) fn lives_beyond(&self, kind: Kind, state: &Item, time: WallMs) -> bool {
+        let own_ms = state.value.as_ref().and_then(|value| self.write.values.time_of(kind, value));
+        own_ms.is_none_or(|at_ms| at_ms > time.0)
+    }
+}
+
+impl Item {
+    /// When a command has last written or removed its value, or increments have made it.
+    fn begun_at(&self) -> WallMs {
+        let written = if self.version.is_removed() { self.made_at() } else { self.version_of_value().stamp };
+        written.max(self.born).time()
+    }
+
+    /// Takes the writers out of `expired` of which this state shows an increment. It has no expiry that is not refused.
+    fn spare_what_it_shows(&self, expired: &mut Totals) {
+        let Some(counter) = &self.counter else { return };
+        let mut gone = counter.seen.clone();
+        if let Some(kept) = self.commanded() {
+            gone = kept.item.counter.as_ref().map(|counter| counter.seen.clone()).unwrap_or_default();
+            gone.join(&kept.expiries.former.totals);
+        }
+        for (region, total) in counter.totals.iter() {
+            let floor = gone.like(region, total);
+            let is_above = |last| floor.is_none_or(|floor| floor.last < last);
+            if is_above(total.last) && expired.like(region, total).is_some_and(|taken| is_above(taken.last)) {
+                expired.retain(|own, other| (own, other.writer) != (region, total.writer));
+                if let Some(floor) = floor {
+                    expired.set(region, floor);
+                }
+            }
+        }
+    }
+}
