@@ -54,7 +54,9 @@ fn check_compares_single_servers_and_leaves_out_what_is_on_its_way() {
     apart([&eu, &us], || {
         write(&eu, &["SET a 3"]);
         write(&us, &["DEL b", "SET c 4"]);
-        has(&tool(&eu, &["check"]), "on their way: 3");
+        let report = tool(&eu, &["check"]);
+        has(&report, "on their way: 3");
+        has(&report, "A link is not online");
     });
     us.kill();
     has(&tool_fails(&eu, &["check"]), "Region us was not compared in full");
@@ -86,6 +88,16 @@ fn a_cluster_of_one_node_joins_without_knowing_its_own_address() {
     write(&eu, &["SET k v"]);
     regions::join(&us[0].server, "us", &eu);
     assert_eq!(us[0].server.run("GET k"), "v");
+}
+
+#[test]
+fn the_tool_finds_all_shards_behind_a_plain_port() {
+    let ([eu], us) = (regions::start(&[]), Cluster::new().shards(2).args(&["--port-face", "plain"]).start());
+    write(&eu, &["MSET a 1 b 2"]);
+    regions::join(&us[0].server, "us", &eu);
+    has(&tool(&us[0].server, &["status"]), "16384 of 16384 slots are filled");
+    has(&tool(&eu, &["set", "region-ledger-max", "9mb"]), "3 nodes have the new value");
+    has(&tool(&eu, &["check"]), "No difference between eu, us. Keys: 2.");
 }
 
 #[test]

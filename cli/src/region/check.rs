@@ -254,6 +254,9 @@ impl Check<'_> {
         if different >= limit {
             out.warn(format!("The comparison has stopped at --limit {limit}. More keys may differ."));
         }
+        if left_out > 0 && !self.regions.iter().all(|region| region.is_linked) {
+            out.warn("A link is not online, so the regions may differ in the keys that are left out. See region status.");
+        }
         let mut left_out = format!("Left out, since they are on their way: {left_out}");
         if self.chosen.is_some() {
             left_out.insert_str(0, &format!("Repaired: {repaired}. "));

@@ -22,7 +22,11 @@ impl Primaries {
     pub fn load(address: &Address, login: &Login) -> Result<Primaries> {
         let mut client = connect(address, login)?;
         let is_cluster = field(&text(&mut client, &["INFO", "cluster"])?, "cluster_enabled") == Some("1");
-        let mut all = if is_cluster { describe(&mut client)? } else { vec![single_primary(client, login)?] };
+        let mut all = match describe(&mut client) {
+            // With `port-face plain` a node says in INFO that it is a single server, and yet describes its cluster.
+            Err(_) if !is_cluster => vec![single_primary(client, login)?],
+            nodes => nodes?,
+        };
         let others = all.iter().map(|node| node.address.clone()).filter(|other| other != address);
         let known = std::iter::once(address.clone()).chain(others).collect();
         all.retain(|node| node.is_primary() && !node.slots.is_empty());
