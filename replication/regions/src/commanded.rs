@@ -15,6 +15,7 @@ use crate::region::ByRegion;
 use crate::timed::value_ms;
 use crate::{Kind, Stamp, Write};
 use proto::WallMs;
+use std::borrow::Cow;
 
 /// No number is as long. A batch has no room for two of the longest strings.
 const VALUE_BYTES_MAX: usize = 8 << 10;
@@ -163,10 +164,14 @@ impl Item {
         let hides_expiry = if self.version == Version::default() {
             // A full resync takes the version from the expiry of a restored region.
             has_taken || unsent.is_some_and(|unsent| !unsent.item.is_only_increments())
+        } else if self.version.is_retimed() && self.born > cut && has_taken && self.last_seen() < self.born {
+            // Increments have made it anew after an expiry, and a full resync has dropped what that had kept.
+            true
         } else {
             // A write after an expiry has seen what that has taken.
-            let written = self.version_of_value().stamp;
+            let written = self.value_stamp().unwrap_or_default();
             unsent.is_some_and(|unsent| match self.version.is_retimed() {
+                true if self.value_written_at().is_some() => self.last_seen() > written,
                 true => unsent.last.max(self.last_seen()) > written,
                 false => !self.version.is_revived() && self.last_seen() > written,
             })
@@ -209,6 +214,8 @@ impl Item {
         if is_same && self.version.turns == 0 && self.value < other.value {
             (self.value, self.is_written) = (other.value.clone(), other.is_written);
         }
+        let other = &*other.above_if_it_removes(&self);
+        self = self.above_if_it_removes(other).into_owned();
         let base = self.base_beside(other).or_else(|| other.base_beside(&self)).cloned();
         self.join(other, context);
         if let Some((base, timed)) = base.zip(self.value.as_deref()) {
@@ -218,12 +225,45 @@ impl Item {
         Some(self)
     }
 
+    /// The removal of a new time stands above `other` with the same time. That has the version of a value which has expired before the time.
+    fn above_if_it_removes(&self, other: &Item) -> Cow<'_, Item> {
+        let has_seen = |write: Stamp| write <= self.changes.of(write.region());
+        let is_removed = self.is_removed_by_command()
+            && other.version.is_retimed()
+            && other.version.stamp == self.version.stamp
+            && other.value_written_at().is_some_and(has_seen);
+        match is_removed && other.version > self.version {
+            true => Cow::Owned(Item { version: other.version.removed(Stamp::default()), ..self.clone() }),
+            false => Cow::Borrowed(self),
+        }
+    }
+
     /// `other`, if that has the value that all regions had, and this state is a greater one that has got a time without it.
     fn base_beside<'i>(&self, other: &'i Item) -> Option<&'i Item> {
         let lacks_value = self.version.is_retimed() && self.born > other.born && self.version > other.version;
         let is_settled = |item: &Item| item.is_written && value_ms(item.version).is_none();
         (lacks_value && self.last_seen() == Stamp::default() && is_settled(self) && is_settled(other))
             .then_some(other)
+    }
+
+    /// A clear has seen the increments up to its cut. It names none of an item that had expired in its region.
+    fn without_cleared(mut self) -> Item {
+        let cut =
+            Some(self.version.stamp).filter(|stamp| *stamp == stamp.closed() && self.is_removed_by_command());
+        if let Some(counter) = &mut self.counter {
+            counter.seen.join(&counter.totals.before(cut));
+        }
+        self
+    }
+
+    /// Only its increments, if one of `expiries` has removed it. A cut has passed that expiry, so it would count as a command.
+    fn unless_among(self, expiries: &Expiries) -> Item {
+        if expiries.is_empty() || !self.is_removed_by_expiry() || self.made_at() < expiries.first {
+            return self;
+        }
+        let mut item = Item::default();
+        item.join_totals(&self);
+        item
     }
 
     /// Whether its value may have increments in it that `other` keeps on top of what commands have written.
@@ -335,13 +375,21 @@ impl Merge<'_> {
         {
             return None;
         }
-        let mut sent = other.without(kind, &theirs, self.senders_cut)?;
+        // The sender has settled these expiries, and no region has refused them.
+        let is_accepted = theirs.is_empty() && expiries.last <= self.senders_cut && !expiries.are_refused();
+        if is_accepted && other.is_written && (!other.version.is_revived() || other.is_retimed_sum()) {
+            return None;
+        }
+        let mut sent = other.without(kind, &theirs, self.senders_cut)?.unless_among(&expiries);
         // A value without a stamp may be the old one of a restored region.
         if sent.version == Version::default() && other.commanded().is_none() {
             (sent.value, sent.is_written) = (None, false);
         }
-        let item = own.without(kind, &expiries, ledger.cut())?.joined_with(&sent, self.context(kind))?;
-        Some(Commanded { item, expiries: expiries.join(theirs) })
+        let item = own
+            .without(kind, &expiries, ledger.cut())?
+            .unless_among(&theirs)
+            .joined_with(&sent, self.context(kind))?;
+        Some(Commanded { item: item.without_cleared(), expiries: expiries.join(theirs) })
     }
 
     /// Merges two states of an item. `merge`: how that is done unless it is a counter whose expiry is refused.
@@ -407,7 +455,8 @@ impl Merge<'_> {
         own.unsent = None;
         let (mut item, former) = (commanded.item.clone(), &commanded.expiries.former);
         if item.version_of_value() < former.version {
-            let timed = item.value.take().filter(|_| item.version.is_retimed());
+            let timed =
+                item.value.take().filter(|_| item.version.is_retimed() && item.version > former.version);
             item.value = timed.map(|timed| self.write.values.with_time_of(kind, None, &timed));
         }
         item.join_totals(own);

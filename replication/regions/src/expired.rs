@@ -84,8 +84,23 @@ impl Unsent {
         self.last = self.last.max(write.changes.greatest());
     }
 
+    /// Whether its region has made another key since, which has expired in a second region as `later`. Only that one may be prolonged.
+    fn is_given_up_for(&self, later: &Unsent) -> bool {
+        let region = self.at.region();
+        self.item.counter.is_none()
+            && later.item.counter.is_none()
+            && later.at.region() != region
+            && later.key_time.is_some_and(|known| known.region() == region && known > self.at)
+    }
+
     fn merge(&mut self, other: &Unsent, context: Context<'_>) {
         let forgotten = context.forgotten;
+        if self.is_given_up_for(other) {
+            *self = other.clone();
+            return;
+        } else if other.is_given_up_for(self) {
+            return;
+        }
         if is_made_anew(&other.item, &self.item, forgotten.cut) {
             self.add_increments(&other.item, forgotten);
         } else if is_made_anew(&self.item, &other.item, forgotten.cut) {
@@ -405,6 +420,7 @@ impl Merge<'_> {
             .expired
             .filter(|_| other.is_removed_by_expiry() && other.counter.is_some() && !other.has_run_out());
         (own.is_revived_counter() || !self.is_made_since(key, known, due))
+            && (unsent.item.counter.is_some() || !self.is_made_after_own_time(key, known))
             && !self.has_expired_here(key, kind, own)
             && (is_refused(known) || of_removal.is_some_and(is_refused))
     }

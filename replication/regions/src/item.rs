@@ -353,10 +353,11 @@ impl Item {
     /// Takes the version of another state with its value, if that is greater.
     pub fn merge_version(&mut self, other: &Item) {
         let has_removal = self.version.max(other.version).is_removed();
-        if [&*self, other]
+        let keeps_origin = [&*self, other]
             .iter()
-            .any(|item| item.origin != Stamp::default() || has_removal && item.has_writers())
-        {
+            .any(|item| item.origin != Stamp::default() || has_removal && item.has_writers());
+        let command = self.command_beside_expiry(other).filter(|_| keeps_origin);
+        if keeps_origin {
             self.origin = match other.version.cmp(&self.version) {
                 Ordering::Less => self.made_at(),
                 Ordering::Equal => self.made_at().max(other.made_at()),
@@ -369,7 +370,9 @@ impl Item {
             let is_final = self.is_removed_by_command()
                 && !self.is_written
                 && other.version.is_removed()
-                && other.version.is_of_same_write(self.version);
+                && other.version.is_of_same_write(self.version)
+                // An expiry whose cut has passed the command is that of a later value.
+                && self.made_at() > other.version.stamp;
             let expired = other.expired.filter(|_| !is_final);
             (self.version, self.is_written, self.expired) = (other.version, other.is_written, expired);
             self.value.clone_from(&other.value);
@@ -381,6 +384,7 @@ impl Item {
             self.kept_time = self.kept_time.max(other.kept_time);
             self.kept_value = self.kept_value.max(other.kept_value);
         }
+        self.set_command(command);
         if !self.is_removed_by_expiry() {
             self.drop_floors();
         } else if other.version == self.version {

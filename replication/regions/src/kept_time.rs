@@ -5,7 +5,7 @@
 use crate::address::Address;
 use crate::item::{Context, Item};
 use crate::remade::LONG_AGO;
-use crate::{Amount, Kind, Stamp, Write};
+use crate::{Amount, Kind, Stamp, Values, Write};
 
 impl Write<'_> {
     /// As [`Write::put`], for a value that has the expiry time which the item had.
@@ -64,6 +64,17 @@ impl Item {
                 timed: greater.value.clone()?,
                 is_of_lower: false,
             }),
+        }
+    }
+
+    /// In a full resync: the time that a restored region has kept may be an old one. `settled`: the sender's value, which has no record.
+    pub(crate) fn take_settled_time(&mut self, kind: Kind, settled: &[u8], cut: Stamp, values: &dyn Values) {
+        let (Some(value), at_ms) = (&self.value, values.time_of(kind, settled)) else { return };
+        if at_ms != values.time_of(kind, value)
+            && at_ms.is_none_or(|at_ms| at_ms > self.version.stamp.time().0)
+        {
+            self.value = Some(values.with_time_of(kind, Some(value), settled));
+            self.kept_time = self.kept_time.plus(1).max(cut);
         }
     }
 

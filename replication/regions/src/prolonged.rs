@@ -62,7 +62,7 @@ impl Merge<'_> {
             && ended.has_run_out()
             && matches!(kind, Kind::Collection(_))
             && living.time_set_at() > ended.time_set_at()
-            && self.lives_beyond(kind, living, self.write.now)
+            && (living.version > ended.version || self.lives_beyond(kind, living, self.write.now))
             && (ended.kept_time != Stamp::default() || living.as_seen_by(ended).added().is_some())
     }
 

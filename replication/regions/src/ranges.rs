@@ -336,6 +336,8 @@ pub(crate) struct Patched {
     taken: Vec<Bits>,
     /// The batch has the record of its whole value too.
     is_replaced: bool,
+    /// That record is a removal.
+    is_removed: bool,
     /// The batch brings increments that this region did not have, of another value than the ranges have made here.
     is_added_to: bool,
     /// Bits that the string shows belong to no visible range any more.
@@ -363,7 +365,8 @@ impl Merge<'_> {
                         || sent.counter.is_some()
                         || sent.outranks(&own)
                 });
-                strings.push(Patched { kind, taken, is_replaced, is_added_to, has_lost_range });
+                let is_removed = sent.is_some_and(|sent| sent.version.is_removed());
+                strings.push(Patched { kind, taken, is_replaced, is_removed, is_added_to, has_lost_range });
             }
         }
         strings
@@ -386,7 +389,7 @@ impl Merge<'_> {
     pub(crate) fn show_patched(
         &mut self,
         key: &[u8],
-        Patched { kind, taken, is_replaced, is_added_to, has_lost_range }: Patched,
+        Patched { kind, taken, is_replaced, is_removed, is_added_to, has_lost_range }: Patched,
     ) {
         let whole = Address::item(key, kind, b"");
         let ledger = &*self.write.ledger;
@@ -426,8 +429,9 @@ impl Merge<'_> {
                 && item.may_be_late()
                 && (is_pending || ledger.has_writers() && ledger.ranges(key, kind, b"").any(is_forgotten))
         };
-        let is_late =
-            is_late || has_lost_range || is_replaced && ledger.record(whole).is_some_and(is_old_removal);
+        let is_late = is_late
+            || has_lost_range
+            || is_replaced && is_removed && ledger.record(whole).is_some_and(is_old_removal);
         // In these cases the region that notices writes what it shows.
         match self.write.values.kind(key) == Some(kind) {
             _ if !is_mixed && !is_late => {}

@@ -216,6 +216,10 @@ impl RegionLedger {
     ) -> OwnRecords {
         let is_range = |address: &OwnedAddress| matches!(address.get().part, Part::Range(_));
         records.sort_by_key(|(address, item)| is_range(address).then_some(item.version));
+        // With a new stamp the range of a third region would outlast the commands that have seen it there.
+        let is_on_its_way = |stamp: Stamp| stamp.region() != me && stamp > resync.has_all;
+        let keeps_ranges =
+            records.iter().all(|(address, item)| !is_range(address) || is_on_its_way(item.version.stamp));
         for (address, item) in &mut records {
             let (Address { part, name, .. }, stamp) =
                 (address.get(), self.progress.next_stamp(me, WallMs(0)));
@@ -224,13 +228,17 @@ impl RegionLedger {
             }
             let shown = sent.filter(|sent| sent.kind.map(Part::Item) == Some(part));
             let union = match (part, &item.value, shown.and_then(|sent| sent.items.get(name))) {
-                (Part::Item(kind), Some(own), Some(theirs)) if item.version != Version::default() => {
+                (Part::Item(kind), Some(own), Some(theirs))
+                    if item.version != Version::default() && item.version.stamp.region() == me =>
+                {
                     values.union(kind, own, theirs)
                 }
                 _ => None,
             };
             if union.is_some() {
                 item.write(Version::written(stamp), union, stamp);
+            } else if is_range(address) && keeps_ranges {
+                item.repeat(stamp);
             } else if is_range(address) {
                 // Ranges keep their order only if all get new stamps.
                 item.write(Version::written(stamp), item.value.clone(), stamp);
@@ -429,7 +437,9 @@ fn take_refused_expiries(sent: &mut BTreeMap<&[u8], SentKey<'_>>, cut: Stamp) ->
                 && !theirs.is_made_since(unsent)
             {
                 refused.insert(OwnedAddress::new(Address { key, part: *part, name }));
-                theirs.items.remove(name);
+                if theirs.kind.map(Part::Item) == Some(*part) {
+                    theirs.items.remove(name);
+                }
             }
         }
         theirs.kind = theirs.kind.filter(|_| !theirs.items.is_empty());
@@ -638,13 +648,11 @@ impl Sieve<'_> {
         }
         if !is_new {
             (item.kept_time, item.kept_value) = (Stamp::default(), Stamp::default());
-        } else if let (Part::Item(kind), None) = (part, record)
+        } else if let (Part::Item(kind), None, Some(shown)) = (part, record, theirs.items.get(name))
             && item.kept_time != Stamp::default()
             && self.of(item.kept_time) == Presence::Present
-            && let Some((own, shown)) = item.value.as_deref().zip(theirs.items.get(name))
         {
-            // The time that it has kept may be an old one (R42).
-            item.value = Some(values.with_time_of(kind, Some(own), shown));
+            item.take_settled_time(kind, shown, self.theirs.cut, values);
         }
         Some(is_new || item.counter.is_some())
     }
@@ -662,6 +670,10 @@ impl Sieve<'_> {
         let record = expired.map(|unsent| &unsent.item).or(record);
         // Increments have made it anew since the sender's value ran out.
         if record.is_some_and(|record| item.born > record.born) && self.of(item.born) == Presence::Missing {
+            return;
+        }
+        if record.is_none() && item.born > self.theirs.cut && item.born.region() != self.me {
+            // A third region has made it, and has had the sender's value before.
             return;
         }
         let (Some(value), Some(own)) = (record.map_or(shown, |record| record.value.as_ref()), &item.value)
@@ -776,7 +788,8 @@ impl Sieve<'_> {
     /// A command that the sender has had may be older than its value. Any other must stand above what the sender has forgotten.
     fn sifted_commanded(&self, mut kept: Box<Commanded>) -> Option<Box<Commanded>> {
         if kept.item.version.stamp > self.theirs.cut {
-            return Some(kept);
+            // Below a new time it may have an old value.
+            return (kept.item.value_written_at() > Some(self.theirs.cut)).then_some(kept);
         }
         let is_had =
             kept.item.version == Version::default() || self.of_version(&kept.item) == Presence::Present;

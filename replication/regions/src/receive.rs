@@ -272,6 +272,9 @@ impl<'a> Merge<'a> {
             own.write_if_made_of_ranges(self.write.me);
         }
         let (mut edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
+        let greatest = own.version.max(other.version);
+        let command =
+            own.command_beside_expiry(other).filter(|_| is_whole && self.write.ledger.has_writers());
         let commanded = self.commanded_of_both(address, kind, &own, other);
         let mut merged =
             self.merge_commanded((address.key, kind), (own, other), commanded, |merge, mut own| {
@@ -290,6 +293,7 @@ impl<'a> Merge<'a> {
         if is_whole && last > edited && last != merged.version.stamp && self.write.ledger.has_writers() {
             merged.edited = Some(edited);
         }
+        merged.set_command(command.filter(|_| merged.version <= greatest));
         merged
     }
 
@@ -339,7 +343,9 @@ impl<'a> Merge<'a> {
         let (time, overtaken) = (time_of(&own), self.overtaken_removal(kind, &own, other));
         let has_removed_more = self.write.ledger.shows_ranges_seen_by(address.key, kind, &own, other);
         let recalled_at = own.recalled_at();
+        let command = own.command_beside_expiry(other).filter(|_| self.write.ledger.has_writers());
         own.merge(other);
+        own.set_command(command);
         own.expired = overtaken.or(own.expired);
         let is_later =
             time_of(&own) > time && other.version != Version::default() || own.recalled_at() > recalled_at;
@@ -478,13 +484,15 @@ impl<'a> Merge<'a> {
         if is_here {
             self.write.values.delete(key);
         }
-        let cut = self.cut();
+        let (cut, has_writers) = (self.cut(), self.write.ledger.has_writers());
         self.write.ledger.change(Address::clear(key, kind), |own| {
             // A clear that the sender has forgotten says nothing of the items that it means now (R33).
-            if own.made_at() <= cut && clear.version > own.version {
+            if own.made_at() <= cut.max(clear.version.stamp) && clear.version > own.version {
                 own.expired = clear.expired;
             }
+            let command = own.command_beside_expiry(clear).filter(|_| has_writers);
             own.merge(clear);
+            own.set_command(command);
         });
         self.show(key, kind, items);
     }

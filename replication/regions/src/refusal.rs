@@ -6,7 +6,7 @@
 use crate::address::Address;
 use crate::evicted::{RECALL, removal_of};
 use crate::expired::Unsent;
-use crate::item::Item;
+use crate::item::{Item, Version};
 use crate::receive::{EARLY_MS, Merge};
 use crate::{Kind, Stamp, Write};
 use std::borrow::Cow;
@@ -70,6 +70,14 @@ impl Merge<'_> {
 
     /// Whether another region has made an item anew because its key had expired there, while this region has prolonged the key (R14).
     pub(crate) fn is_made_after_refused_expiry(&self, key: &[u8], kind: Kind, item: &Item) -> bool {
+        // A key that was made anew has nothing more than this item. The region of the later time has had all of the former.
+        let (time, written) =
+            (self.write.ledger.record(Address::expiry(key)).unwrap_or_default().version, item.version.stamp);
+        if time.is_removed()
+            || time.stamp.region() == written.region() && time.stamp < written && time != Version::default()
+        {
+            return false;
+        }
         if let Kind::Collection(_) = kind {
             let clear = self.write.ledger.record(Address::clear(key, kind));
             // Behind an earlier clear only the item tells of the expiry.

@@ -27,6 +27,16 @@ impl Item {
         }
     }
 
+    /// Of an expiry time: whether the region that has set it, or has made its key, has made another key at `made_at`.
+    fn is_of_key_before(&self, made_at: Stamp) -> bool {
+        let set_at = match self.version {
+            version if version.is_removed() => self.key_made_at(),
+            _ if self.is_lifted() => self.origin,
+            version => version.stamp,
+        };
+        set_at > LONG_AGO && set_at.region() == made_at.region() && set_at < made_at
+    }
+
     /// Of an expiry time: whether it has passed, and had when a key was made. A slot's stamps may be ahead of its clock, so they count too.
     fn has_passed_at(&self, made_at: Stamp, now: WallMs) -> bool {
         let at_ms = decode_expiry(self.value.as_deref());
@@ -134,8 +144,16 @@ impl Merge<'_> {
         let since = if own.key_made_at() > LONG_AGO { now.min(own.key_made_at().time()) } else { now };
         let is_ahead =
             sent.is_written && decode_expiry(sent.value.as_deref()).is_none_or(|at_ms| at_ms > since.0);
+        let sent_made_at = sent.key_made_at();
+        // All regions had the key here, and its time had not come when the sender made another.
+        let is_settled_before = own.version == Version::default()
+            && sent_made_at > self.cut()
+            && own_ms.is_none_or(|at_ms| at_ms > sent_made_at.time().0)
+            && !self.may_have_missed_time(key, sent_made_at.region());
         let made_at = match (lives, is_ahead) {
             (false, _) => sent.key_made_at(),
+            (true, _) if is_settled_before || own.is_of_key_before(sent_made_at) => sent_made_at,
+            (true, _) if sent.is_of_key_before(own.key_made_at()) => own.key_made_at(),
             (true, false) => own.key_made_at(),
             // The sender does not say when the key was made once its cut has passed that.
             (true, true) if own.key_made_at() <= self.senders_cut => own.key_made_at(),
@@ -149,6 +167,24 @@ impl Merge<'_> {
             own.set_key_made_at(made_at, cut);
         }
         self.write.ledger.change(address, |record| *record = own);
+    }
+
+    /// Whether a key may have expired in a restored region, by a time that all regions have replaced.
+    fn may_have_missed_time(&self, key: &[u8], region: Region) -> bool {
+        let Write { ledger, values, me, .. } = &self.write;
+        let removal = values.kind(key).and_then(|kind| ledger.record(removal_of(key, kind)));
+        let known = removal.and_then(|removal| removal.expired.or(removal.unsent.as_ref()?.key_time));
+        // After a full resync the expiry of a third region may be merged behind its time.
+        let is_passed_on = known.is_none() && region != *me && ledger.is_pending();
+        (region == *me || ledger.progress.has_pending_writer(region))
+            && known <= Some(self.cut())
+            && !is_passed_on
+    }
+
+    /// Whether the region that has set the time `known` has made the key here afterwards.
+    pub(crate) fn is_made_after_own_time(&self, key: &[u8], known: Stamp) -> bool {
+        let made_at = self.key_made_at(key);
+        made_at > known && made_at.region() == known.region() && known != known.closed()
     }
 
     /// Whether the key here was made after an expiry time had come. `known`: the stamp of that time.

@@ -32,6 +32,34 @@ impl Item {
     pub(crate) fn is_removed_by_expiry(&self) -> bool {
         self.version.is_removed() && self.expired.is_some_and(|time| time != RECALL)
     }
+
+    /// The one by a command, of two removals of which the other is by expiry.
+    pub(crate) fn command_beside_expiry(&self, other: &Item) -> Option<Removal> {
+        let (expiry, command) = if self.is_removed_by_expiry() { (self, other) } else { (other, self) };
+        let is_mixed =
+            expiry.is_removed_by_expiry() && command.is_removed_by_command() && !expiry.follows(command);
+        is_mixed.then(|| Removal { made_at: command.made_at(), edited_at: command.edited_at() })
+    }
+    /// Whether it is the removal of a value that was made after another removal: its cut has passed that, or ranges have made a string anew.
+    fn follows(&self, removal: &Item) -> bool {
+        let (made_at, is_made_anew) = (removal.made_at(), self.version.turns > removal.version.turns);
+        self.version > removal.version
+            && (made_at <= self.version.stamp || is_made_anew && made_at <= self.changes.of(made_at.region()))
+    }
+    /// After their merge. With the change of the expiry it would pass for a later command: it would hide the ranges that have made a string
+    /// anew, and a resync would repeat it on later values.
+    pub(crate) fn set_command(&mut self, command: Option<Removal>) {
+        if let Some(command) = command.filter(|_| self.is_removed_by_command()) {
+            (self.origin, self.edited) = (command.made_at, Some(command.edited_at));
+        }
+    }
+}
+
+/// When a command has removed an item.
+#[derive(Clone, Copy)]
+pub(crate) struct Removal {
+    made_at: Stamp,
+    edited_at: Stamp,
 }
 
 impl Merge<'_> {

@@ -79,6 +79,9 @@ impl Item {
             _ if lower.is_removed_by_command() => self.value_with_seen_by(lower, context),
             // `prolonged.rs` has undone an expiry of this very item.
             _ if lower.version.is_removed() || !lower.is_written => self.value.clone(),
+            // A sum is no later value. A removal of this state is to stay above the result.
+            Ordering::Greater if lower.is_sum() => self.same_value(lower, context),
+            Ordering::Greater if self.is_made_after(lower) => self.same_value(lower, context),
             Ordering::Greater if order != by_version || self.has_missed(lower, context.forgotten.cut) => {
                 version = if by_version.is_gt() {
                     later
@@ -93,6 +96,12 @@ impl Item {
         };
         let value = Some(context.values.with_time_of(context.kind, value.as_deref(), timed));
         Some(Item { version, value, born, kept_value, ..Item::default() })
+    }
+
+    /// Whether increments have made it anew in a region that has had this write, and has let it expire.
+    fn is_made_after(&self, write: &Item) -> bool {
+        let written = write.version.stamp;
+        write.version.turns == 0 && self.born > written && written <= self.changes.of(written.region())
     }
 
     /// The same for a revival.

@@ -3,12 +3,12 @@
 //! The time is in the record. So any region refuses such an expiry that has a state in which a command has replaced the time.
 //! A write after the expiry time replaces the increments that have expired before it, unless a region has shown them on top of it.
 
-use crate::Kind;
 use crate::commanded::{Commanded, Expiries, Times};
 use crate::former::Former;
 use crate::item::Item;
 use crate::receive::Merge;
 use crate::totals::Totals;
+use crate::{Kind, Stamp};
 use proto::WallMs;
 
 impl Merge<'_> {
@@ -49,7 +49,8 @@ impl Merge<'_> {
         let is_same_item =
             |state: &Item| state.begun_at() < due.time() && self.has_later_own_time(kind, state, expiries);
         // A time that was set after the first expiry may be that of an item which was made anew.
-        let is_in_time = item.time_set_at().time() < due.time() && is_same_item(item);
+        let is_in_time =
+            (item.version.is_removed() || item.time_set_at().time() < due.time()) && is_same_item(item);
         // A cut hides when an item was made, and so may a resync.
         let is_known = self.cut() <= due && !self.write.ledger.is_pending();
         is_known
@@ -70,29 +71,38 @@ impl Merge<'_> {
         if self.outlives_run_outs(kind, &[states[0], states[1], merged], commanded) {
             return Some(Totals::default());
         }
-        let written = item.value_stamp()?;
-        if !item.is_written
-            || item.is_sum()
-            || written.time() < due
-            || !self.lives_beyond(kind, item, self.write.now)
-        {
-            return None;
-        }
+        let is_undone = expiries.are_refused() || self.shows_commanded(kind, merged, commanded);
+        let is_later_write = |written: &Stamp| written.time() >= due && item.is_written && !item.is_sum();
+        let written = item
+            .value_stamp()
+            .filter(is_later_write)
+            .filter(|_| self.lives_beyond(kind, item, self.write.now));
         let has_not_expired = |state: &&Item| {
             state.commanded().map_or(state.is_written, |kept| kept.expiries.are_refused())
-                && state.born.time() <= written.time()
+                && written.is_some_and(|written| state.born <= written)
                 && self.has_later_own_time(kind, state, expiries)
         };
-        let mut living = states.into_iter().filter(has_not_expired).peekable();
-        living.peek()?;
-        let mut expired = match expiries.are_refused() {
-            true => expiries.former.totals.clone(),
-            false => merged.counter.as_ref()?.seen.before(Some(written)),
-        };
+        let living = states.into_iter().filter(has_not_expired);
+        let mut expired = expiries.former.totals.clone();
+        if !is_undone {
+            living.clone().find(|state| state.value_stamp() == written)?;
+            expired = merged.counter.as_ref()?.seen.before(written);
+        }
         for state in living {
             state.spare_what_it_shows(&mut expired);
         }
         Some(expired)
+    }
+
+    /// Whether a state already has what a refusal would give it: `prolonged.rs` has undone the expiries.
+    fn shows_commanded(&self, kind: Kind, state: &Item, commanded: &Commanded) -> bool {
+        let mut item = commanded.item.clone();
+        item.join_totals(state);
+        item.counter.get_or_insert_default().seen.join(&commanded.expiries.former.totals);
+        state.is_written
+            && commanded.expiries.of_item.is_some_and(|times| state.born < times.due)
+            && self.has_later_own_time(kind, state, &commanded.expiries)
+            && item.value_with_seen_by(state, self.context(kind)) == state.value
     }
 
     /// Whether a command has replaced the time of these expiries in a state, by one that has not come.
@@ -110,10 +120,10 @@ impl Merge<'_> {
 }
 
 impl Item {
-    /// When a command has last written or removed its value, or increments have made it.
+    /// When its value was written, be that removed since, or increments have made it.
     fn begun_at(&self) -> WallMs {
-        let written = if self.version.is_removed() { self.made_at() } else { self.version_of_value().stamp };
-        written.max(self.born).time()
+        let removed = self.version.is_removed().then_some(self.version.stamp);
+        removed.or(self.value_stamp()).unwrap_or_default().max(self.born).time()
     }
 
     /// Takes the writers out of `expired` of which this state shows an increment. It has no expiry that is not refused.

@@ -36,6 +36,11 @@ impl Item {
         self.is_written && self.version.turns == 0 && self.has_taken(self.version.stamp)
     }
 
+    /// The same for an item with a new time, whose version stays.
+    pub(crate) fn is_retimed_sum(&self) -> bool {
+        self.version.is_retimed() && self.version.reviver == Region::new(Region::COUNT - 1)
+    }
+
     /// It has the stamp of the last increment where it can, also if later changes have sent the item again.
     fn version_of_settled_sum(&self) -> Version {
         let last = self.newest();

@@ -55,13 +55,12 @@ impl Item {
         self.value_written_at().or_else(|| Some(Stamp::before_all_at(WallMs(value_ms(self.version)?))))
     }
 
-    /// Its version, or about that of the write below its new time.
+    /// Its version, or that of the write below its new time.
     pub(crate) fn version_of_value(&self) -> Version {
         if !self.version.is_retimed() {
             return self.version;
         }
-        let stamp = value_ms(self.version).map(|at_ms| Stamp::at(WallMs(at_ms), self.version.stamp.region()));
-        Version::written(stamp.unwrap_or_default())
+        Version::written(self.value_stamp().unwrap_or_default())
     }
 
     /// Whether its last change is its removal by its own time. That has its own stamp for [`Item::expired`].

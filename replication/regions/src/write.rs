@@ -3,7 +3,7 @@
 use crate::address::{Address, OwnedAddress, Part};
 use crate::evicted::RECALL;
 use crate::item::{Item, Version};
-use crate::ledger::encode_expiry;
+use crate::ledger::{decode_expiry, encode_expiry};
 use crate::{Amount, Kind, Region, RegionLedger, Stamp, Values};
 use proto::WallMs;
 
@@ -36,17 +36,28 @@ impl RegionLedger {
         }
         let stamp = self.progress.next_stamp(me, now);
         if !self.records.replace(self.progress.clock(), key, kind, stamp, at_ms) {
-            for (address, value) in
-                [(Address::item(key, kind, b""), None), (Address::expiry(key), encode_expiry(at_ms))]
-            {
-                let ranges = self.last_ranges(address);
-                self.change(address, |item| {
-                    item.write(Version::written(stamp), value, stamp);
-                    item.see_ranges(ranges.as_ref());
-                    item.unsent = None;
-                });
-            }
+            self.write_replaced((key, kind), at_ms, stamp, now);
         }
+    }
+
+    fn write_replaced(&mut self, (key, kind): (&[u8], Kind), at_ms: Option<i64>, stamp: Stamp, now: WallMs) {
+        let whole = Address::item(key, kind, b"");
+        let ranges = self.last_ranges(whole);
+        self.change(whole, |item| {
+            item.write(Version::written(stamp), None, stamp);
+            item.see_ranges(ranges.as_ref());
+            item.unsent = None;
+        });
+        let (cut, has_writers) = (self.cut(), self.has_writers());
+        self.change(Address::expiry(key), |time| {
+            // Behind an expiry it makes another key, whose time prolongs nothing (R39).
+            let has_passed = decode_expiry(time.value.as_deref()).is_some_and(|at_ms| at_ms <= now.0);
+            let made_at = if has_passed { stamp } else { time.key_made_at() };
+            time.write(Version::written(stamp), encode_expiry(at_ms), stamp);
+            if has_writers {
+                time.set_key_made_at(made_at, cut);
+            }
+        });
     }
 }
 

@@ -196,15 +196,19 @@ fn change_while_kept_alive(seed: u64, stops: Option<&Cell<usize>>) -> Option<(St
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_a_counter_that_one_region_keeps_alive() {
-    expect_none_wrong(seeds(1000).chain([11_732, 23_021, 201_857, 400_387, 403_552, 703_990]), |seed| {
-        change_while_kept_alive(seed, None)
-    });
+    expect_none_wrong(
+        seeds(1000).chain([11_732, 23_021, 201_857, 400_387, 403_552, 703_990, 2_000_297]),
+        |seed| change_while_kept_alive(seed, None),
+    );
 }
 
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_such_a_counter_although_a_region_is_restored() {
-    let seeds = seeds(1000).chain([3327, 5833, 12_470, 17_386, 22_082, 306_674, 400_232, 407_083, 614_839]);
+    let seeds = seeds(1000).chain([
+        3327, 5833, 12_470, 17_386, 22_082, 306_674, 400_232, 407_083, 614_839, 2_004_555, 2_005_948,
+        2_113_294,
+    ]);
     let stops = Cell::new(0);
     expect_none_wrong(seeds, |seed| change_while_kept_alive(seed, Some(&stops)));
     expect_few_stops(stops.get());

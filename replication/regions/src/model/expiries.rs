@@ -336,7 +336,7 @@ fn add_around_expiry(seed: u64, restores_max: usize) -> Option<(String, String)>
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn additions_around_an_expiry_count_once() {
-    expect_none_wrong(seeds(2000).chain([704_182, 907_600]), |seed| add_around_expiry(seed, 0));
+    expect_none_wrong(seeds(2000).chain([704_182, 907_600, 2_113_051]), |seed| add_around_expiry(seed, 0));
 }
 
 #[test]
@@ -345,8 +345,9 @@ fn additions_around_an_expiry_count_once_although_a_region_is_restored() {
     expect_none_wrong(
         seeds(3000).chain([
             3321, 121_412, 203_821, 304_173, 502_634, 702_874, 706_028, 708_449, 711_207, 715_189, 723_045,
-            726_189, 730_521, 736_476, 751_924, 753_794, 806_428, 904_062, 1_000_053, 1_004_884, 1_006_373,
-            1_007_066, 1_103_790, 1_513_931, 4_000_251, 6_001_515, 6_003_959, 9_343_016, 33_008_219,
+            726_189, 730_521, 736_476, 751_924, 753_794, 806_428, 904_062, 1_000_053, 1_001_250, 1_004_884,
+            1_006_373, 1_007_066, 1_103_790, 1_513_931, 4_000_251, 6_001_515, 6_003_959, 9_343_016,
+            33_008_219,
         ]),
         |seed| add_around_expiry(seed, 2),
     );
@@ -446,6 +447,31 @@ fn a_region_that_starts_from_an_old_file_brings_what_had_expired_unsent() {
             world.settle(true);
             assert_eq!(world.agreed().text("k"), expected, "{there}, settled: {is_settled}");
         }
+    }
+}
+
+#[test]
+fn an_expiry_in_a_restored_region_does_not_repeat_an_earlier_removal() {
+    for (write, removal, expected) in
+        [("HSET k f", "DEL k", "f=new"), ("HSET k f", "HDEL k f", "f=new"), ("SET k", "DEL k", "new")]
+    {
+        let mut world = World::new(3);
+        world.use_writers(1);
+        run_lines(&mut world, 0, &format!("{write} old; EXPIREAT k 50"));
+        world.settle(true);
+        let file = world.site(1).primary.clone();
+        run_lines(&mut world, 0, &format!("{removal}; HSET other f 1"));
+        world.settle(false);
+        let lagging = world.site(2).primary.clone();
+        run_lines(&mut world, 0, &format!("{write} new"));
+        world.settle(true);
+        world.restore(2, &lagging);
+        world.restore(1, &file);
+        run_lines(&mut world, 1, "WAIT");
+        for (from, to) in [(2, 1), (1, 2)].repeat(4) {
+            world.flow(from, to, (0..3).map(region).collect());
+        }
+        assert_eq!(text_at_rest(&mut world), expected, "{write}, {removal}");
     }
 }
 
@@ -609,8 +635,8 @@ fn nothing_is_lost_of_a_counter_that_expires_in_a_restored_region() {
     for seed in seeds(1000).chain([
         2106, 4988, 5297, 6092, 7124, 7594, 12_071, 14_501, 15_053, 15_240, 15_428, 27_670, 30_439, 45_284,
         48_347, 50_498, 65_177, 66_302, 73_562, 90_386, 105_276, 109_311, 124_614, 142_469, 216_825, 220_778,
-        221_692, 268_453, 276_992, 300_328, 304_225, 309_070, 314_096, 335_823, 713_554, 7_021_492,
-        8_008_657, 8_012_748, 9_048_299, 9_070_202, 10_105_776, 12_033_325, 12_140_157,
+        221_692, 268_453, 276_992, 300_328, 304_225, 309_070, 314_096, 335_823, 713_554, 1_000_250,
+        2_110_007, 7_021_492, 8_008_657, 8_012_748, 9_048_299, 9_070_202, 10_105_776, 12_033_325, 12_140_157,
     ]) {
         stops += usize::from(expect_all_unless_stopped(add_while_it_expires_again_and_again(seed, true)));
     }

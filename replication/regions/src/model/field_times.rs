@@ -111,7 +111,7 @@ fn refused_expiry(seed: u64) -> Option<(String, String)> {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn a_refused_expiry_changes_nothing_in_a_field() {
-    expect_none_wrong(seeds(4000).chain([14_647]), refused_expiry);
+    expect_none_wrong(seeds(4000).chain([14_647, 1_004_735]), refused_expiry);
 }
 
 /// Region 0 always has a time that is ahead. In the others the field expires again and again, and all add and write.
@@ -165,7 +165,9 @@ fn change_while_kept_alive(seed: u64, stops: Option<&Cell<usize>>) -> Option<(St
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_a_field_that_one_region_keeps_alive() {
-    expect_none_wrong(seeds(1000), |seed| change_while_kept_alive(seed, None));
+    expect_none_wrong(seeds(1000).chain([1_000_427, 1_003_794, 1_004_177, 2_113_513]), |seed| {
+        change_while_kept_alive(seed, None)
+    });
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod maps;
 mod restores;
 mod resyncs;
 mod rounds;
+mod standby;
 mod table;
 mod twins;
 mod world;

@@ -488,7 +488,7 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_a_field_whose_writes_keep_its_time() {
-    for seed in seeds(1000) {
+    for seed in seeds(1000).chain([1_000_316]) {
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         let mut story = Story::new(seed, faults, None);
         story.history.commands = KEEPING_TIMES.to_vec();

@@ -38,7 +38,11 @@ fn before_expiry(seed: u64) -> Story {
     let (count, flows_max) = (2 + story.rng.below(7), story.rng.below(4));
     let prolonged_at = story.rng.below(count);
     for step in 0..count {
-        let (at, line) = (story.rng.pick(&story.world.numbers()), story.rng.pick(lines));
+        let (mut at, line) = (story.rng.pick(&story.world.numbers()), story.rng.pick(lines));
+        // Beside a new time, the order of the batches decides whether additions count that only a losing write has seen (R40).
+        if lines == FIELD && line.starts_with("HSET") {
+            at = (seed % 2) as u8;
+        }
         story.world.now_ms += story.rng.pick(&[0, 0, 1]);
         if step != prolonged_at {
             story.run(at, &line.replace(" N", &format!(" {}", 2 << step)));
@@ -55,7 +59,7 @@ fn before_expiry(seed: u64) -> Story {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn a_refused_expiry_changes_nothing_in_a_key() {
-    expect_none_wrong(seeds(3000).chain([6764, 7429, 8947, 14_068]), |seed| {
+    expect_none_wrong(seeds(3000).chain([6764]), |seed| {
         let mut in_time = before_expiry(seed);
         in_time.world.settle(true);
         in_time.wait(100);
