@@ -184,7 +184,7 @@ impl<'a> Merge<'a> {
             expiry.filter(|own| own.changes.get(self.write.me).is_some() && self.write.ledger.is_pending())
         {
             let had_time = self.has_set_time(key);
-            self.merge_expiry(key, own, kind_before.is_some(), expiry_before);
+            self.merge_expiry(key, (own, records), kind_before.is_some(), expiry_before);
             if !had_time && self.has_set_time(key) {
                 expired = self.take_back_expiries(key, records);
             }
@@ -212,7 +212,7 @@ impl<'a> Merge<'a> {
         by_kind.into_iter().for_each(|((_, kind), items)| self.show(key, kind, items));
         strings.into_iter().for_each(|string| self.show_patched(key, string));
         if let Some(expiry) = expiry {
-            self.merge_expiry(key, expiry, kind_before.is_some(), expiry_before);
+            self.merge_expiry(key, (expiry, records), kind_before.is_some(), expiry_before);
         }
         let Write { ledger, values, .. } = &mut self.write;
         let is_here = values.kind(key).is_some();

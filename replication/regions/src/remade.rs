@@ -135,7 +135,13 @@ impl Merge<'_> {
     }
 
     /// `was_here`: the key, before its other records were merged. `own_ms`: its expiry time then.
-    pub(crate) fn merge_expiry(&mut self, key: &[u8], sent: &Item, was_here: bool, own_ms: Option<i64>) {
+    pub(crate) fn merge_expiry(
+        &mut self,
+        key: &[u8],
+        (sent, records): (&Item, &[(Address<'_>, &Item)]),
+        was_here: bool,
+        own_ms: Option<i64>,
+    ) {
         let (address, cut, now) = (Address::expiry(key), self.write.ledger.cut(), self.write.now);
         let mut own = self.write.ledger.record(address).unwrap_or_default().into_owned();
         // A key that is due is as good as gone.
@@ -149,7 +155,7 @@ impl Merge<'_> {
         let is_settled_before = own.version == Version::default()
             && sent_made_at > self.cut()
             && own_ms.is_none_or(|at_ms| at_ms > sent_made_at.time().0)
-            && !self.may_have_missed_time(key, sent_made_at.region());
+            && !self.may_have_missed_time(key, records, sent_made_at.region());
         let made_at = match (lives, is_ahead) {
             (false, _) => sent.key_made_at(),
             (true, _) if is_settled_before || own.is_of_key_before(sent_made_at) => sent_made_at,
@@ -170,15 +176,16 @@ impl Merge<'_> {
     }
 
     /// Whether a key may have expired in a restored region, by a time that all regions have replaced.
-    fn may_have_missed_time(&self, key: &[u8], region: Region) -> bool {
+    fn may_have_missed_time(&self, key: &[u8], records: &[(Address<'_>, &Item)], region: Region) -> bool {
         let Write { ledger, values, me, .. } = &self.write;
         let removal = values.kind(key).and_then(|kind| ledger.record(removal_of(key, kind)));
-        let known = removal.and_then(|removal| removal.expired.or(removal.unsent.as_ref()?.key_time));
-        // After a full resync the expiry of a third region may be merged behind its time.
-        let is_passed_on = known.is_none() && region != *me && ledger.is_pending();
-        (region == *me || ledger.progress.has_pending_writer(region))
-            && known <= Some(self.cut())
-            && !is_passed_on
+        let states = records.iter().map(|(_, item)| *item).chain(removal.as_deref());
+        let known = states.flat_map(|item| {
+            let of_unsent = item.unsent.as_ref().and_then(|unsent| unsent.key_time);
+            [item.expired.filter(|_| item.is_removed_by_expiry()), of_unsent]
+        });
+        region == *me
+            || ledger.progress.has_pending_writer(region) && known.flatten().min() <= Some(self.cut())
     }
 
     /// Whether the region that has set the time `known` has made the key here afterwards.
@@ -198,7 +205,9 @@ impl Merge<'_> {
         let Some(unsent) = removal.unsent.as_ref().filter(|_| removal.is_removed_by_expiry()) else {
             return false;
         };
-        unsent.key_time.is_some_and(|known| self.is_made_since(key, known, unsent.at.time()))
+        // A string of ranges alone keeps nothing at its expiry, so what it has may be of an earlier one.
+        let is_of_removal = removal.counter.is_some() || removal.expired < Some(self.key_made_at(key));
+        is_of_removal && unsent.key_time.is_some_and(|known| self.is_made_since(key, known, unsent.at.time()))
     }
 
     /// Whether a removal by expiry takes nothing that was written to the present key.

@@ -85,7 +85,8 @@ impl Merge<'_> {
         let living = states.into_iter().filter(has_not_expired);
         let mut expired = expiries.former.totals.clone();
         if !is_undone {
-            living.clone().find(|state| state.value_stamp() == written)?;
+            let has_write = |state: &Item| state.is_written && state.value_stamp() == written;
+            living.clone().find(|state| has_write(state) || has_write(merged))?;
             expired = merged.counter.as_ref()?.seen.before(written);
         }
         for state in living {

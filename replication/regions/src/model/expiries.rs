@@ -874,7 +874,7 @@ fn nothing_is_lost_of_a_field_with_a_time_while_regions_are_upgraded() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn what_a_restored_region_adds_and_lets_expire_is_added_to_a_key_with_a_later_time() {
     let stops = Cell::new(0);
-    expect_none_wrong(seeds(1000).chain([6897, 12_160]), |seed| {
+    expect_none_wrong(seeds(1000).chain([6897, 12_160, 3_100_789]), |seed| {
         let (mut world, mut rng) = (World::new(3), Rng::new(seed));
         let (add, expected) =
             [("INCRBY k", "1111"), ("HINCRBY k f", "f=1111"), ("SADD k", "1 10 100 1000")][seed as usize % 3];

@@ -174,6 +174,8 @@ fn commands_hold_in_a_field_that_one_region_keeps_alive() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_such_a_field_although_a_region_is_restored() {
     let stops = Cell::new(0);
-    expect_none_wrong(seeds(1000).chain([3389, 5302]), |seed| change_while_kept_alive(seed, Some(&stops)));
+    expect_none_wrong(seeds(1000).chain([3389, 5302, 3_003_987]), |seed| {
+        change_while_kept_alive(seed, Some(&stops))
+    });
     expect_few_stops(stops.get());
 }

@@ -93,7 +93,7 @@ fn stand_by(seed: u64, restored_max: u8, stops: &Cell<usize>) -> Option<(String,
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_stand_by_change_nothing() {
     let stops = Cell::new(0);
-    expect_none_wrong(seeds(1000).chain([2243, 2508, 2753, 5230, 7662, 13_109, 18_640]), |seed| {
+    expect_none_wrong(seeds(1000).chain([2243, 2508, 2753, 5230, 7662, 13_109, 18_640, 3_001_508]), |seed| {
         stand_by(seed, 0, &stops)
     });
     assert_eq!(stops.get(), 0);
@@ -103,8 +103,10 @@ fn regions_that_stand_by_change_nothing() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_stand_by_change_nothing_although_one_is_restored() {
     let stops = Cell::new(0);
-    let seeds =
-        seeds(1000).chain([1392, 2441, 2495, 2726, 4622, 5179, 5478, 11_330, 15_674, 18_640, 19_424, 31_640]);
+    let seeds = seeds(1000).chain([
+        1392, 2441, 2495, 2726, 4622, 5179, 5478, 11_330, 15_674, 18_640, 19_424, 30_892, 31_640, 3_000_393,
+        3_000_515,
+    ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 1, &stops));
     expect_few_stops(stops.get());
 }
@@ -114,7 +116,7 @@ fn regions_that_stand_by_change_nothing_although_one_is_restored() {
 fn regions_that_stand_by_change_nothing_although_all_are_restored() {
     let stops = Cell::new(0);
     let seeds = seeds(1000).chain([
-        1392, 3965, 6022, 6144, 8034, 10_625, 10_944, 13_764, 13_859, 16_058, 16_862, 26_421, 30_936,
+        1392, 3965, 6022, 6144, 8034, 9460, 10_625, 10_944, 13_764, 13_859, 16_058, 16_862, 26_421, 30_936,
     ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 3, &stops));
     expect_few_stops(stops.get());
