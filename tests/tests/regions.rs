@@ -98,6 +98,12 @@ fn the_tool_finds_all_shards_behind_a_plain_port() {
     has(&tool(&us[0].server, &["status"]), "16384 of 16384 slots are filled");
     has(&tool(&eu, &["set", "region-ledger-max", "9mb"]), "3 nodes have the new value");
     has(&tool(&eu, &["check"]), "No difference between eu, us. Keys: 2.");
+
+    write(&us[0].server, &["ACL SETUSER operator on >word +region +info"]);
+    let login = ["-p", &us[0].server.port.to_string(), "--user", "operator", "-a", "word"];
+    let ended = cli::region(&login, &["status"]).output().expect("it runs");
+    assert_eq!(ended.status.code(), Some(1));
+    has(&cli::text(&ended), "The user needs +cluster|nodes");
 }
 
 #[test]

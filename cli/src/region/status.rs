@@ -4,6 +4,7 @@ use super::primaries::Primaries;
 use crate::cluster::fields::Map;
 use crate::cluster::output::Output;
 use crate::cluster::{AdminError, Result};
+use proto::Slot;
 use proto::resp::Value;
 use serde_json::Value as Json;
 
@@ -65,12 +66,20 @@ impl Status {
         failures.into_iter().next().map_or(Ok(status), Err)
     }
 
-    /// Also returns why the others have not. `Err`: none has.
+    /// Also returns why the others have not. `Err`: none has, or what seemed a single server is one shard of several.
     pub fn of_those_that_answer(primaries: &Primaries) -> Result<(Status, Vec<AdminError>)> {
         let mut failures = Vec::new();
         let replies = primaries.ask_each(&["REGION", "STATUS"]).into_iter();
         let answers = replies.filter_map(|reply| reply.map_err(|error| failures.push(error)).ok());
         match answers.map(|reply| Status::parse(&reply)).reduce(Status::join) {
+            Some(status)
+                if primaries.all[0].id.is_empty() && (1..Slot::COUNT as i64).contains(&status.slots) =>
+            {
+                Err(AdminError::Refused(format!(
+                    "{} is one shard of a cluster, and has not listed the others. The user needs +cluster|nodes",
+                    primaries.all[0].address
+                )))
+            }
             Some(status) => Ok((status, failures)),
             None => Err(failures.swap_remove(0)),
         }
