@@ -374,7 +374,7 @@ impl<'a> Recorder<'a> {
         after: Option<Entry<'_>>,
     ) {
         let (key, mut gone, mut run_out) = (self.key, BTreeSet::new(), BTreeSet::new());
-        // Those that have run out, and that the command has made anew.
+        // Those that have run out and that the command has made anew, and those whose expiry time it has left as it was.
         let (mut made_anew, mut kept_times) = (BTreeSet::new(), BTreeSet::new());
         for noted in notes {
             if let Note::RunOut(name) = &noted.note {
