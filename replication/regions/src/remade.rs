@@ -232,7 +232,7 @@ impl Merge<'_> {
         }
         let is_made_since = match &removal.unsent {
             Some(unsent) => self.is_made_since(key, known, unsent.at.time()),
-            None => made_at > known && self.has_cleared_by_expiry(key, kind),
+            None => made_at > known && (made_at > removal.made_at() || self.has_cleared_by_expiry(key, kind)),
         };
         is_made_since && takes_old() && !own.is_revived_counter()
     }

@@ -116,7 +116,8 @@ fn regions_that_stand_by_change_nothing_although_one_is_restored() {
 fn regions_that_stand_by_change_nothing_although_all_are_restored() {
     let stops = Cell::new(0);
     let seeds = seeds(1000).chain([
-        1392, 3965, 6022, 6144, 8034, 9460, 10_625, 10_944, 13_764, 13_859, 16_058, 16_862, 26_421, 30_936,
+        1392, 3965, 6022, 6144, 8034, 9460, 10_625, 10_944, 13_764, 13_859, 16_058, 16_862, 23_000, 26_421,
+        30_936,
     ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 3, &stops));
     expect_few_stops(stops.get());
