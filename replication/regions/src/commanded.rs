@@ -432,7 +432,7 @@ impl Merge<'_> {
         if let Some(former) = former.filter(|former| !is_refused || *former != commanded.expiries.former) {
             let (expiries, stamp) = (&mut commanded.expiries, self.write.stamp());
             expiries.refused.join(&expiries.made);
-            if former != expiries.former {
+            if former != expiries.former || !is_refused && !former.is_empty() {
                 expiries.former = Former { stamp, ..former };
             }
             expiries.last = stamp;

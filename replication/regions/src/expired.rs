@@ -202,7 +202,18 @@ impl Write<'_> {
         }
         let mut item = self.ledger.state(address, self.values);
         item.drop_needless_unsent(cut);
-        let earlier = item.unsent.take();
+        // The region that has made the key anew keeps what it has lost of the former one.
+        let is_of_former_key = |earlier: &Unsent| {
+            let writer = item.version.stamp.region();
+            let is_plain =
+                item.counter.is_none() && earlier.item.counter.is_none() && item.version.reviver.is_none();
+            is_plain
+                && writer != self.me
+                && writer == earlier.item.version.stamp.region()
+                && item.version > earlier.item.version
+        };
+        let earlier = item.unsent.clone().filter(|earlier| !is_of_former_key(earlier));
+        item.unsent = None;
         item.set_commanded(None);
         // Ranges have records of their own (R22).
         if item.version.is_removed() {
@@ -277,7 +288,13 @@ impl Merge<'_> {
         }
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
-            self.unite(kind, own, other, more.chain(&other.value));
+            let is_own_write = unsent.item.version.stamp.region() == other.version.stamp.region();
+            let is_replaced = other.is_written
+                && other.version.stamp > own.version.stamp
+                && (own_value.is_none() || is_own_write);
+            if !is_replaced || !self.has_had_former_key(address.key, other) {
+                self.unite(kind, own, other, more.chain(&other.value));
+            }
         } else if other.is_removed_by_expiry()
             && other.version < own.version
             && !own.version.is_removed()
@@ -340,7 +357,9 @@ impl Merge<'_> {
         {
             kept.add_write(other, context);
         }
-        let Some(mut all) = sent.cloned().map(Box::new) else { return Some(kept?.with(other, context)) };
+        let Some(mut all) = sent.cloned().map(Box::new) else {
+            return Some(kept.filter(|kept| !self.replaces(other, &kept.item))?.with(other, context));
+        };
         if self.takes_unseen(other, own) && (kept.is_none() || own.counter.is_none()) {
             all.add_write(own, context);
         }
@@ -349,6 +368,16 @@ impl Merge<'_> {
         let mut kept = kept.with(other, context);
         kept.merge(&all, context);
         Some(kept)
+    }
+
+    /// Whether a region has written an item again that has expired elsewhere. It had that item, and has kept nothing of an expiry.
+    fn replaces(&self, write: &Item, expired: &Item) -> bool {
+        write.is_written
+            && write.version.turns == 0
+            && write.version > expired.version
+            && write.counter.is_none()
+            && expired.counter.is_none()
+            && !self.has_missed(write, expired)
     }
 
     /// Whether the state that has expired hides a write which it has not seen.
@@ -405,7 +434,11 @@ impl Merge<'_> {
                 self.write.ledger.record(removal_of(key, kind)).is_some_and(|own| own.is_removed_by_command())
             }
         };
-        if is_gone || is_replaced && unsent.item.counter.is_some() {
+        // A third region has sent a write again that is settled here.
+        let write = unsent.item.version.stamp;
+        let is_had =
+            own.is_written && write <= self.write.ledger.cut() && unsent.last.region() != write.region();
+        if is_gone || if unsent.item.counter.is_some() { is_replaced } else { is_had } {
             return false;
         }
         let Some(known) = unsent.key_time else {

@@ -24,6 +24,33 @@ impl Former {
     }
 }
 
+impl Item {
+    /// Before a new time hides that its key's expiry has removed a counter, and what it has taken.
+    pub(crate) fn note_former(&mut self) {
+        let (version, taken) = (self.version, self.taken_totals());
+        let is_expired = self.is_removed_by_expiry() && !self.has_run_out();
+        let kept = self.counter.as_mut().and_then(|counter| counter.commanded.as_mut());
+        if let Some(Commanded { expiries, .. }) = kept.map(|kept| &mut **kept)
+            && is_expired
+            && !expiries.are_refused()
+        {
+            expiries.former = Former { version, totals: taken, stamp: expiries.last };
+        }
+    }
+
+    /// The increments that writes and removals have taken.
+    fn taken_totals(&self) -> Totals {
+        let mut all = Totals::default();
+        let Some(counter) = &self.counter else { return all };
+        for (region, total) in counter.totals.iter() {
+            if let Some(taken) = counter.taken(region, total) {
+                all.set(region, taken);
+            }
+        }
+        all
+    }
+}
+
 impl Merge<'_> {
     /// `None`: this region does not refuse the expiries, or they take nothing from its key.
     pub(crate) fn former_if_refused(
@@ -34,14 +61,15 @@ impl Merge<'_> {
         commanded: &Commanded,
     ) -> Option<Former> {
         let (expiries, has_key) = (&commanded.expiries, self.write.values.kind(key) == Some(kind));
-        let Times { known, due } = expiries.of_key?;
+        let times @ Times { known, .. } = expiries.of_key?;
         let (is_back, is_back_there) = (self.is_back(kind, own), self.is_back(kind, other));
         // An expiry below a revival takes nothing from that (R40), whichever time it has known.
         let is_below = expiries.are_refused() && is_back && own.version > expiries.former.version;
         if !has_key && !other.is_live() || !is_below && !self.refuses_expiry(key, known) {
             return None;
         }
-        if self.has_only_one_key((key, kind), if own.is_live() { own } else { other }, &commanded.item, due) {
+        if self.has_only_one_key((key, kind), if own.is_live() { own } else { other }, &commanded.item, times)
+        {
             return Some(Former { stamp: expiries.former.stamp, ..Former::default() });
         }
         // The region that has revived it has decided already.
@@ -64,13 +92,8 @@ impl Merge<'_> {
         if state.is_removed_by_expiry() {
             gone.version = state.version;
         }
-        if let Some(counter) = state.counter.as_ref().filter(|_| !self.is_back(kind, state)) {
-            gone.totals = Totals::default();
-            for (region, total) in counter.totals.iter() {
-                if let Some(taken) = counter.taken(region, total) {
-                    gone.totals.set(region, taken);
-                }
-            }
+        if state.counter.is_some() && !self.is_back(kind, state) {
+            gone.totals = state.taken_totals();
         }
         gone
     }
@@ -89,7 +112,17 @@ impl Merge<'_> {
 
     /// Whether the key here is the one of all these expiries. `shown`: the state here, or else the one that arrives.
     /// `item`: what commands have made of both.
-    fn has_only_one_key(&self, (key, kind): (&[u8], Kind), shown: &Item, item: &Item, due: Stamp) -> bool {
+    fn has_only_one_key(
+        &self,
+        (key, kind): (&[u8], Kind),
+        shown: &Item,
+        item: &Item,
+        Times { known, due }: Times,
+    ) -> bool {
+        // An expiry that has kept nothing does not say when it was due, and may be a late one.
+        if self.key_made_at(key) > known && self.has_cleared_by_expiry(key, kind) {
+            return false;
+        }
         // A write after the expiry time replaces the increments that have expired.
         let is_write = item.is_written && !item.is_sum() && !item.version.is_revived();
         if self.key_made_at(key) > due || is_write && item.version_of_value().stamp > due {

@@ -444,6 +444,9 @@ impl Merge<'_> {
     pub(crate) fn raise_ranges(&mut self, key: &[u8], kind: Kind, own: &Item, removal: &Item) {
         let hidden = self.write.ledger.ranges(key, kind, b"");
         let hidden = hidden.filter(|patch| (time_of(own)..time_of(removal)).contains(&top_of(&patch.item)));
+        // The region that has made the key does that for its ranges. Only it knows whether it has removed them since.
+        let (is_of_other, me) = (self.is_made_elsewhere_since(key, removal), self.write.me);
+        let hidden = hidden.filter(|patch| !is_of_other || patch.item.version.stamp.region() == me);
         for name in Vec::from_iter(hidden.map(|patch| patch.bits.name())) {
             let (stamp, top) = (self.write.stamp(), time_of(removal));
             self.write.ledger.change(address(key, kind, &name), |range| range.raise(top, stamp));

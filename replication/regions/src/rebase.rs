@@ -248,7 +248,9 @@ impl RegionLedger {
                 // An item that has run out here may have been made anew there. At the cut its removal would take that too.
                 let is_outlived = item.version.is_removed()
                     && item.has_run_out()
-                    && theirs.is_some_and(|theirs| theirs.is_written && theirs.version > item.version);
+                    && theirs.is_some_and(|theirs| {
+                        theirs.version >= item.version || theirs.born > item.version.stamp
+                    });
                 let version = match is_outlived {
                     true => item.version,
                     false => self.lifted_version(item.version, theirs.copied(), resync, me),

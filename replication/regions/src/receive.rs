@@ -184,6 +184,12 @@ impl<'a> Merge<'a> {
             expiry.filter(|own| own.changes.get(self.write.me).is_some() && self.write.ledger.is_pending())
         {
             let had_time = self.has_set_time(key);
+            // Another region has replaced the time here, so that does not tell of a wrong clock (R26).
+            if own.version.stamp > self.write.time_of_expiry(key)
+                && own.version.stamp.region() != self.write.me
+            {
+                self.expiry_ms = None;
+            }
             self.merge_expiry(key, (own, records), kind_before.is_some(), expiry_before);
             if !had_time && self.has_set_time(key) {
                 expired = self.take_back_expiries(key, records);
@@ -271,6 +277,7 @@ impl<'a> Merge<'a> {
         if own.is_settled_in(other) {
             own.write_if_made_of_ranges(self.write.me);
         }
+        self.run_out_with_sum(kind, &mut own, other);
         let (mut edited, is_whole) = (own.edited_at().max(other.edited_at()), matches!(kind, Kind::Whole(_)));
         let greatest = own.version.max(other.version);
         let command =
@@ -344,9 +351,16 @@ impl<'a> Merge<'a> {
         let has_removed_more = self.write.ledger.shows_ranges_seen_by(address.key, kind, &own, other);
         let recalled_at = own.recalled_at();
         let command = own.command_beside_expiry(other).filter(|_| self.write.ledger.has_writers());
+        let is_string = matches!(kind, Kind::Whole(_)) && self.write.ledger.has_writers();
+        let removal = own.removal_above(other).filter(|_| is_string);
+        let has_two_expiries = is_string && own.is_removed_by_expiry() && other.is_removed_by_expiry();
+        let known = own.expired.max(other.expired).filter(|_| has_two_expiries);
         own.merge(other);
         own.set_command(command);
-        own.expired = overtaken.or(own.expired);
+        if let Some(removal) = removal {
+            removal.give_to(&mut own);
+        }
+        own.expired = overtaken.or(known).or(own.expired);
         let is_later =
             time_of(&own) > time && other.version != Version::default() || own.recalled_at() > recalled_at;
         if own.version.is_removed() && (is_later || has_removed_more) {
@@ -383,13 +397,17 @@ impl<'a> Merge<'a> {
         // A string that is made of ranges alone has no write to go back to (R22).
         let is_patched = own.version.is_removed() && own.is_written;
         if is_patched && removal.is_removed_by_expiry() {
-            if is_refused(own) {
-                self.raise_ranges(key, kind, own, removal);
+            if !is_refused(own) {
+                return;
             }
-            return;
+            // Ranges that the cut has passed may have no record any more. Then the string is written as a whole.
+            let has_all_ranges = time_of(own) > self.write.ledger.cut() || !self.write.ledger.has_writers();
+            if has_all_ranges || self.is_made_elsewhere_since(key, removal) {
+                return self.raise_ranges(key, kind, own, removal);
+            }
         }
         let hides_ranges =
-            is_patched && removal.expired == Some(RECALL) && removal.changes.greatest() > time_of(own);
+            is_patched && removal.expired.is_some() && removal.changes.greatest() > time_of(own);
         if own.is_live() && (removal.version > own.version || hides_ranges) && !is_sent && is_refused(own) {
             let version = removal.version.revived(self.write.me);
             if is_patched {

@@ -70,12 +70,9 @@ impl Merge<'_> {
 
     /// Whether another region has made an item anew because its key had expired there, while this region has prolonged the key (R14).
     pub(crate) fn is_made_after_refused_expiry(&self, key: &[u8], kind: Kind, item: &Item) -> bool {
-        // A key that was made anew has nothing more than this item. The region of the later time has had all of the former.
-        let (time, written) =
-            (self.write.ledger.record(Address::expiry(key)).unwrap_or_default().version, item.version.stamp);
-        if time.is_removed()
-            || time.stamp.region() == written.region() && time.stamp < written && time != Version::default()
-        {
+        // A key that was made anew has nothing more than this item.
+        let time = self.write.ledger.record(Address::expiry(key)).unwrap_or_default().version;
+        if time.is_removed() || self.has_had_former_key(key, item) {
             return false;
         }
         if let Kind::Collection(_) = kind {
@@ -88,6 +85,13 @@ impl Merge<'_> {
                 || item.unsent.as_deref().is_some_and(is_refused);
         }
         item.version.is_after_expiry() && self.has_set_time(key)
+    }
+
+    /// Whether the region of a key's later time has written an item afterwards. It has had all that has expired elsewhere.
+    pub(crate) fn has_had_former_key(&self, key: &[u8], item: &Item) -> bool {
+        let (time, written) =
+            (self.write.ledger.record(Address::expiry(key)).unwrap_or_default().version, item.version.stamp);
+        time.stamp.region() == written.region() && time.stamp < written && time != Version::default()
     }
 
     /// Whether an item here was made anew after an expiry that the region of `other` has refused.

@@ -20,7 +20,9 @@ impl Item {
     pub(crate) fn key_made_at(&self) -> Stamp {
         if self.born == Stamp::default() && self.version.is_removed() { self.made_at() } else { self.born }
     }
+    /// Below the cut it is left out where that makes the record short. A new writer may repeat an expiry that the cut had passed.
     pub(crate) fn set_key_made_at(&mut self, stamp: Stamp, cut: Stamp) {
+        let cut = if self.changes.only().is_some() { cut } else { Stamp::default() };
         self.born = Stamp::default();
         if stamp.max(cut) != self.key_made_at().max(cut) {
             self.born = stamp.max(LONG_AGO);
@@ -154,12 +156,17 @@ impl Merge<'_> {
         // All regions had the key here, and its time had not come when the sender made another.
         let is_settled_before = own.version == Version::default()
             && sent_made_at > self.cut()
-            && own_ms.is_none_or(|at_ms| at_ms > sent_made_at.time().0)
+            && own_ms.is_none_or(|at_ms| at_ms > sent_made_at.time().0);
+        // The key here has expired at the sender, by a later time than it has here.
+        let ended = own.version.stamp.max(own.key_made_at())..sent_made_at;
+        let has_ended = key_times(records.iter().map(|(_, item)| *item))
+            .any(|known| known != known.closed() && known > ended.start && known < ended.end);
+        let is_former = (is_settled_before || has_ended)
             && !self.may_have_missed_time(key, records, sent_made_at.region());
         let made_at = match (lives, is_ahead) {
-            (false, _) => sent.key_made_at(),
-            (true, _) if is_settled_before || own.is_of_key_before(sent_made_at) => sent_made_at,
-            (true, _) if sent.is_of_key_before(own.key_made_at()) => own.key_made_at(),
+            (true, _) if is_former || own.is_of_key_before(sent_made_at) => sent_made_at,
+            _ if sent.is_of_key_before(own.key_made_at()) => own.key_made_at(),
+            (false, _) => sent_made_at,
             (true, false) => own.key_made_at(),
             // The sender does not say when the key was made once its cut has passed that.
             (true, true) if own.key_made_at() <= self.senders_cut => own.key_made_at(),
@@ -180,12 +187,8 @@ impl Merge<'_> {
         let Write { ledger, values, me, .. } = &self.write;
         let removal = values.kind(key).and_then(|kind| ledger.record(removal_of(key, kind)));
         let states = records.iter().map(|(_, item)| *item).chain(removal.as_deref());
-        let known = states.flat_map(|item| {
-            let of_unsent = item.unsent.as_ref().and_then(|unsent| unsent.key_time);
-            [item.expired.filter(|_| item.is_removed_by_expiry()), of_unsent]
-        });
         region == *me
-            || ledger.progress.has_pending_writer(region) && known.flatten().min() <= Some(self.cut())
+            || ledger.progress.has_pending_writer(region) && key_times(states).min() <= Some(self.cut())
     }
 
     /// Whether the region that has set the time `known` has made the key here afterwards.
@@ -198,6 +201,12 @@ impl Merge<'_> {
     pub(crate) fn is_made_since(&self, key: &[u8], known: Stamp, due: WallMs) -> bool {
         let made_at = self.key_made_at(key);
         made_at > known && made_at.time() >= due
+    }
+
+    /// Whether another region has made the key here after the time of this expiry was set.
+    pub(crate) fn is_made_elsewhere_since(&self, key: &[u8], expiry: &Item) -> bool {
+        let made_at = self.key_made_at(key);
+        Some(made_at) > expiry.expired && made_at.region() != self.write.me
     }
 
     /// Whether a removal is by a time that had come when the key here was made.
@@ -220,11 +229,19 @@ impl Merge<'_> {
     ) -> bool {
         let (made_at, known) = (self.key_made_at(key), removal.expired.unwrap_or_default());
         let takes_old = || own.as_seen_by(removal).newest() < made_at;
-        // Ranges have made the string after the removal, and stand on top of it (R22).
-        if own.version == Version::default()
-            && made_at > time_of(removal)
-            && self.write.ledger.has_ranges(key, kind)
-        {
+        // An item without a version may be of the present key once the cut has passed its making.
+        let has_age = own.version != Version::default() || made_at > self.write.ledger.cut();
+        if own.version == Version::default() && self.write.ledger.has_ranges(key, kind) {
+            // Ranges have made the string. They stand on top of an earlier removal (R22), and a later one takes them.
+            if made_at > time_of(removal)
+                || made_at > self.write.ledger.cut() && made_at.region() == self.write.me
+            {
+                return made_at > time_of(removal);
+            }
+        }
+        // A string from before its key was made has been removed in between, whichever time that key has had.
+        let is_string = matches!(kind, Kind::Whole(_)) && own.counter.is_none() && own.version.turns == 0;
+        if is_string && removal.version.turns > 1 && has_age && takes_old() {
             return true;
         }
         if self.has_expired_here(key, kind, own) {
@@ -232,12 +249,12 @@ impl Merge<'_> {
         }
         let is_made_since = match &removal.unsent {
             Some(unsent) => self.is_made_since(key, known, unsent.at.time()),
-            None => made_at > known && (made_at > removal.made_at() || self.has_cleared_by_expiry(key, kind)),
+            None => made_at > known && (has_age || self.has_cleared_by_expiry(key, kind)),
         };
         is_made_since && takes_old() && !own.is_revived_counter()
     }
 
-    fn has_cleared_by_expiry(&self, key: &[u8], kind: Kind) -> bool {
+    pub(crate) fn has_cleared_by_expiry(&self, key: &[u8], kind: Kind) -> bool {
         let clear = self.write.ledger.record(Address::clear(key, kind));
         clear.is_some_and(|clear| clear.is_removed_by_expiry() && clear.changes.get(self.write.me).is_some())
     }
@@ -255,4 +272,13 @@ impl Merge<'_> {
     pub(crate) fn key_made_at(&self, key: &[u8]) -> Stamp {
         self.write.ledger.record(Address::expiry(key)).map(|expiry| expiry.key_made_at()).unwrap_or_default()
     }
+}
+
+/// The stamps of the times by which these states have expired.
+fn key_times<'a>(states: impl Iterator<Item = &'a Item>) -> impl Iterator<Item = Stamp> {
+    let known = states.flat_map(|item| {
+        let of_unsent = item.unsent.as_ref().and_then(|unsent| unsent.key_time);
+        [item.expired.filter(|_| item.is_removed_by_expiry()), of_unsent]
+    });
+    known.flatten()
 }

@@ -33,6 +33,17 @@ impl Item {
         self.version.is_removed() && self.expired.is_some_and(|time| time != RECALL)
     }
 
+    /// The removal of a whole value, if the other state is that value or an earlier one. Later changes of that are no commands.
+    pub(crate) fn removal_above(&self, other: &Item) -> Option<Removal> {
+        let (removal, write) = if self.version > other.version { (self, other) } else { (other, self) };
+        let is_above = removal.version.is_removed()
+            && removal.expired != Some(RECALL)
+            && write.version.turns == 0
+            && write.counter.is_none()
+            && write.changes.greatest() > removal.changes.greatest();
+        is_above.then(|| Removal { made_at: removal.made_at(), edited_at: removal.edited_at() })
+    }
+
     /// The one by a command, of two removals of which the other is by expiry.
     pub(crate) fn command_beside_expiry(&self, other: &Item) -> Option<Removal> {
         let (expiry, command) = if self.is_removed_by_expiry() { (self, other) } else { (other, self) };
@@ -50,7 +61,7 @@ impl Item {
     /// anew, and a resync would repeat it on later values.
     pub(crate) fn set_command(&mut self, command: Option<Removal>) {
         if let Some(command) = command.filter(|_| self.is_removed_by_command()) {
-            (self.origin, self.edited) = (command.made_at, Some(command.edited_at));
+            command.give_to(self);
         }
     }
 }
@@ -60,6 +71,12 @@ impl Item {
 pub(crate) struct Removal {
     made_at: Stamp,
     edited_at: Stamp,
+}
+
+impl Removal {
+    pub fn give_to(self, item: &mut Item) {
+        (item.origin, item.edited) = (self.made_at, Some(self.edited_at));
+    }
 }
 
 impl Merge<'_> {

@@ -82,7 +82,9 @@ impl Item {
             // A sum is no later value. A removal of this state is to stay above the result.
             Ordering::Greater if lower.is_sum() => self.same_value(lower, context),
             Ordering::Greater if self.is_made_after(lower) => self.same_value(lower, context),
-            Ordering::Greater if order != by_version || self.has_missed(lower, context.forgotten.cut) => {
+            Ordering::Greater
+                if order != by_version || self.has_missed_value(lower, context.forgotten.cut) =>
+            {
                 version = if by_version.is_gt() {
                     later
                 } else {
@@ -96,6 +98,14 @@ impl Item {
         };
         let value = Some(context.values.with_time_of(context.kind, value.as_deref(), timed));
         Some(Item { version, value, born, kept_value, ..Item::default() })
+    }
+
+    /// Whether it has not seen the write of another state's value. Other changes of that may only send it again.
+    fn has_missed_value(&self, other: &Item, cut: Stamp) -> bool {
+        match other.value_written_at() {
+            Some(write) => write > self.changes.of(write.region()).max(cut),
+            None => self.has_missed(other, cut),
+        }
     }
 
     /// Whether increments have made it anew in a region that has had this write, and has let it expire.

@@ -108,9 +108,27 @@ impl Merge<'_> {
 
     /// Whether a command has replaced the time of these expiries in a state, by one that has not come.
     fn has_later_own_time(&self, kind: Kind, state: &Item, expiries: &Expiries) -> bool {
+        let set_at = state.time_set_at();
+        // A clear that follows the expiry in its region has not met the item.
+        let is_behind = state.is_removed_by_command()
+            && expiries.made.get(set_at.region()).is_some_and(|expiry| expiry < set_at);
         !state.is_removed_by_expiry()
-            && expiries.of_item.is_some_and(|times| state.time_set_at() > times.known)
+            && !is_behind
+            && expiries.of_item.is_some_and(|times| set_at > times.known)
             && self.lives_beyond(kind, state, self.write.now.max(expiries.made.greatest().time()))
+    }
+
+    /// A sum has the time of the write below it. So an expiry by that time stands behind the sum too.
+    #[inline]
+    pub(crate) fn run_out_with_sum(&self, kind: Kind, own: &mut Item, other: &Item) {
+        if own.has_run_out()
+            && own.version.is_removed()
+            && own.version < other.version
+            && other.is_sum()
+            && !self.lives_beyond(kind, other, self.write.now)
+        {
+            own.version = other.version.removed(Stamp::default());
+        }
     }
 
     /// Whether a state has no time of its own, or a later one.

@@ -96,6 +96,7 @@ impl Write<'_> {
         self.values.set(key, kind, name, value);
         let (values, has_writers) = (&*self.values, self.ledger.has_writers());
         self.ledger.change(address, |item| {
+            item.note_former();
             item.retime((kind, value), stamp, values, has_writers);
             if let Some(kept) = item.counter.as_mut().and_then(|counter| counter.commanded.as_mut()) {
                 kept.item.counter.get_or_insert_default();

@@ -93,7 +93,13 @@ impl Write<'_> {
             // A clear has removed it. Without an origin this increment would seem to have done that.
             item.origin = self.ledger.clear(key, kind).map(|clear| clear.made_at()).unwrap_or_default();
         }
-        if item.commanded_above(self.ledger.cut()).is_none() {
+        // A clear by a command has also removed what had run out before.
+        let is_cleared =
+            item.is_removed_by_command() && self.ledger.record(address).is_some_and(|own| own.has_run_out());
+        if is_cleared {
+            item.unsent = None;
+        }
+        if is_cleared || item.commanded_above(self.ledger.cut()).is_none() {
             item.set_commanded(None);
         }
         item.add(amount, stamp, self.ledger.progress.writer());

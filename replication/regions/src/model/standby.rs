@@ -93,9 +93,11 @@ fn stand_by(seed: u64, restored_max: u8, stops: &Cell<usize>) -> Option<(String,
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_that_stand_by_change_nothing() {
     let stops = Cell::new(0);
-    expect_none_wrong(seeds(1000).chain([2243, 2508, 2753, 5230, 7662, 13_109, 18_640, 3_001_508]), |seed| {
-        stand_by(seed, 0, &stops)
-    });
+    let seeds = seeds(1000).chain([
+        2243, 2508, 2753, 5230, 7662, 13_109, 18_640, 3_001_508, 5_055_450, 5_056_350, 5_065_774, 6_044_803,
+        6_067_803, 6_090_123,
+    ]);
+    expect_none_wrong(seeds, |seed| stand_by(seed, 0, &stops));
     assert_eq!(stops.get(), 0);
 }
 
@@ -105,7 +107,8 @@ fn regions_that_stand_by_change_nothing_although_one_is_restored() {
     let stops = Cell::new(0);
     let seeds = seeds(1000).chain([
         1392, 2441, 2495, 2726, 4622, 5179, 5478, 11_330, 15_674, 18_640, 19_424, 30_892, 31_640, 3_000_393,
-        3_000_515,
+        3_000_515, 5_004_178, 5_020_103, 5_054_654, 5_080_032, 5_091_085, 5_098_303, 6_012_323, 6_017_558,
+        6_044_110, 6_062_952, 6_085_183,
     ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 1, &stops));
     expect_few_stops(stops.get());

@@ -5,6 +5,7 @@
 use crate::address::{Address, OwnedAddress, Part};
 use crate::item::{Counter, Item, Version};
 use crate::ledger::encode_expiry;
+use crate::lineage::FIRST_CUT;
 use crate::totals::{Total, Totals};
 use crate::{Amount, Batch, Kind, Positions, Received, Region, RegionLedger, Stamp, Tenure, Values};
 use proto::WallMs;
@@ -259,11 +260,12 @@ impl RegionLedger {
 
     /// A key that comes back gets the expiry time that is kept for it here, or none (R13). Other regions may have forgotten more or less.
     pub(crate) fn send_kept_expiry(&mut self, key: &[u8], stamp: Stamp) {
-        let cut = self.cut();
+        // A new key may have removed that time, right behind a write that the cut has passed here.
+        let (cut, written) = (self.cut(), if self.has_writers() { FIRST_CUT } else { self.cut() });
         self.change(Address::expiry(key), |expiry| {
             if expiry.version == Version::default() {
                 match expiry.value {
-                    Some(_) => (expiry.version, expiry.is_written) = (Version::written(cut), true),
+                    Some(_) => (expiry.version, expiry.is_written) = (Version::written(written), true),
                     None => expiry.remove(cut, None, stamp),
                 }
             }
