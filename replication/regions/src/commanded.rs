@@ -179,6 +179,13 @@ impl Item {
         if is_no_number || hides_expiry || self.expired == Some(RECALL) || self.is_lifted() {
             return None;
         }
+        // A write that was merged with an expiry seems to have seen what that has taken.
+        let is_write = self.is_written && self.version.turns == 0;
+        if let Some(unsent) = unsent.filter(|unsent| is_write && unsent.item.version == self.version) {
+            let mut item = unsent.item.clone();
+            item.join_totals(self);
+            return Some(item);
+        }
         if !expiries.is_empty() {
             // It has expired before it was a counter. If all regions had its value, one that refuses the expiry still has that.
             if has_taken || self.has_run_out() && expiries.of_item.is_none() {
@@ -230,6 +237,7 @@ impl Item {
         let has_seen = |write: Stamp| write <= self.changes.of(write.region());
         let is_removed = self.is_removed_by_command()
             && other.version.is_retimed()
+            && !other.is_retimed_sum()
             && other.version.stamp == self.version.stamp
             && other.value_written_at().is_some_and(has_seen);
         match is_removed && other.version > self.version {
@@ -432,6 +440,7 @@ impl Merge<'_> {
         if let Some(former) = former.filter(|former| !is_refused || *former != commanded.expiries.former) {
             let (expiries, stamp) = (&mut commanded.expiries, self.write.stamp());
             expiries.refused.join(&expiries.made);
+            // What `Item::note_former` has left is no decision yet.
             if former != expiries.former || !is_refused && !former.is_empty() {
                 expiries.former = Former { stamp, ..former };
             }

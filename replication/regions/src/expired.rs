@@ -128,6 +128,15 @@ impl Item {
         self.version == Version::default() && !self.is_written
     }
 
+    /// Whether one region has written both, and this one later. Neither is a counter.
+    fn is_next_write_of(&self, earlier: &Item) -> bool {
+        self.counter.is_none()
+            && earlier.counter.is_none()
+            && self.version.reviver.is_none()
+            && self.version.stamp.region() == earlier.version.stamp.region()
+            && self.version > earlier.version
+    }
+
     /// Whether it has an increment from this time or later that `other` lacks.
     fn has_added_since(&self, time: WallMs, other: &Item) -> bool {
         let Some(counter) = &self.counter else { return false };
@@ -202,18 +211,10 @@ impl Write<'_> {
         }
         let mut item = self.ledger.state(address, self.values);
         item.drop_needless_unsent(cut);
-        // The region that has made the key anew keeps what it has lost of the former one.
-        let is_of_former_key = |earlier: &Unsent| {
-            let writer = item.version.stamp.region();
-            let is_plain =
-                item.counter.is_none() && earlier.item.counter.is_none() && item.version.reviver.is_none();
-            is_plain
-                && writer != self.me
-                && writer == earlier.item.version.stamp.region()
-                && item.version > earlier.item.version
-        };
-        let earlier = item.unsent.clone().filter(|earlier| !is_of_former_key(earlier));
-        item.unsent = None;
+        // Another region that has written it for two keys keeps what has expired of the first.
+        let is_of_other = item.version.stamp.region() != self.me;
+        let earlier =
+            item.unsent.take().filter(|earlier| !is_of_other || !item.is_next_write_of(&earlier.item));
         item.set_commanded(None);
         // Ranges have records of their own (R22).
         if item.version.is_removed() {
@@ -288,6 +289,7 @@ impl Merge<'_> {
         }
         if own.counter.is_none() {
             let more = own_value.iter().chain(unsent.item.value.iter().filter(|_| own_value.is_some()));
+            // The region of the later time has lost nothing to the expiry, so its write is not one that lacks something.
             let is_own_write = unsent.item.version.stamp.region() == other.version.stamp.region();
             let is_replaced = other.is_written
                 && other.version.stamp > own.version.stamp
@@ -438,7 +440,8 @@ impl Merge<'_> {
         let write = unsent.item.version.stamp;
         let is_had =
             own.is_written && write <= self.write.ledger.cut() && unsent.last.region() != write.region();
-        if is_gone || if unsent.item.counter.is_some() { is_replaced } else { is_had } {
+        let is_needless = if unsent.item.counter.is_some() { is_replaced } else { is_had };
+        if is_gone || is_needless {
             return false;
         }
         let Some(known) = unsent.key_time else {

@@ -27,14 +27,14 @@ impl Former {
 impl Item {
     /// Before a new time hides that its key's expiry has removed a counter, and what it has taken.
     pub(crate) fn note_former(&mut self) {
-        let (version, taken) = (self.version, self.taken_totals());
-        let is_expired = self.is_removed_by_expiry() && !self.has_run_out();
-        let kept = self.counter.as_mut().and_then(|counter| counter.commanded.as_mut());
-        if let Some(Commanded { expiries, .. }) = kept.map(|kept| &mut **kept)
-            && is_expired
-            && !expiries.are_refused()
+        if !self.is_removed_by_expiry() || self.has_run_out() {
+            return;
+        }
+        let (version, totals) = (self.version, self.taken_totals());
+        if let Some(kept) = self.counter.as_mut().and_then(|counter| counter.commanded.as_mut())
+            && !kept.expiries.are_refused()
         {
-            expiries.former = Former { version, totals: taken, stamp: expiries.last };
+            kept.expiries.former = Former { version, totals, stamp: kept.expiries.last };
         }
     }
 

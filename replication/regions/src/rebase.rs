@@ -15,7 +15,7 @@ use crate::receive::Merge;
 use crate::records::Records;
 use crate::resync::{Resync, ResyncRefusal};
 use crate::send::without_patches;
-use crate::totals::Totals;
+use crate::totals::{Total, Totals};
 use crate::{Amount, Bits, Kind, Members, Received, Region, RegionLedger, RegionSet, Stamp, Values};
 use proto::WallMs;
 use std::collections::{BTreeMap, BTreeSet};
@@ -245,7 +245,7 @@ impl RegionLedger {
             } else {
                 let theirs = sent.and_then(|sent| sent.records.get(&(part, name)));
                 let made_at = item.made_at();
-                // An item that has run out here may have been made anew there. At the cut its removal would take that too.
+                // An item that has run out here may have been made anew there, or later. At the cut its removal would take that too.
                 let is_outlived = item.version.is_removed()
                     && item.has_run_out()
                     && theirs.is_some_and(|theirs| {
@@ -386,7 +386,8 @@ impl Merge<'_> {
         let (write, removed) = (winner.origin, loser.version.stamp);
         let has_seen =
             removed >= write && (removed != removed.closed() || loser.changes.of(write.region()) >= write);
-        if !winner.is_lifted() || !loser.is_removed_by_command() || !has_seen {
+        // Other regions may have forgotten the ranges that have made a string anew, and have put the write in their place.
+        if !winner.is_lifted() || !loser.is_removed_by_command() || loser.is_written || !has_seen {
             return false;
         }
         own.merge(other);
@@ -560,7 +561,13 @@ impl Sieve<'_> {
             let Address { part, name, .. } = address.get();
             let mut is_void = match part {
                 Part::Range(_) => false,
-                Part::Expiry => item.version.is_removed() && lives_there && !is_replaced,
+                // A third region's new key is on its way to the sender, and this slot's position may have passed it.
+                Part::Expiry => {
+                    item.version.is_removed()
+                        && lives_there
+                        && !is_replaced
+                        && item.made_at().region() == self.me
+                }
                 // The same holds for an item with a time of its own.
                 Part::Item(kind @ Kind::Collection(_)) if item.version.is_removed() && item.has_run_out() => {
                     let lives =
@@ -748,9 +755,13 @@ impl Sieve<'_> {
                     .is_some_and(|seen| presence(seen.last) == Presence::Missing || seen.last == total.last);
             if is_recorded || !is_had && (presence(total.first) == Presence::Missing || is_replaced) {
                 new.totals.set(region, total);
-                if let Some(seen) =
-                    seen.filter(|seen| is_new || !is_void && presence(seen.last) == Presence::Missing)
-                {
+                // A command has taken them at the sender, so they are in no value.
+                let is_taken = |seen: &Total| {
+                    theirs.is_some_and(|theirs| theirs.is_removed_by_command() && theirs.has_taken(seen.last))
+                };
+                if let Some(seen) = seen.filter(|seen| {
+                    is_new || is_taken(seen) || !is_void && presence(seen.last) == Presence::Missing
+                }) {
                     new.seen.set(region, seen);
                 } else if let Some(seen) = seen.filter(|_| !is_new && settled.is_written) {
                     // They stand on top of the value again.

@@ -335,7 +335,7 @@ impl<'a> Merge<'a> {
         let is_joined = match self.write.ledger.has_writers() {
             true => {
                 self.join_rewritten(address.key, kind, &mut own, other)
-                    || self.spare_below_sum(kind, &mut own, other)
+                    || self.spare_below_write(kind, &mut own, other)
             }
             false => self.join_without_writers(kind, &mut own, other),
         };
@@ -351,9 +351,9 @@ impl<'a> Merge<'a> {
         let has_removed_more = self.write.ledger.shows_ranges_seen_by(address.key, kind, &own, other);
         let recalled_at = own.recalled_at();
         let command = own.command_beside_expiry(other).filter(|_| self.write.ledger.has_writers());
-        let is_string = matches!(kind, Kind::Whole(_)) && self.write.ledger.has_writers();
-        let removal = own.removal_above(other).filter(|_| is_string);
-        let has_two_expiries = is_string && own.is_removed_by_expiry() && other.is_removed_by_expiry();
+        let is_whole = matches!(kind, Kind::Whole(_)) && self.write.ledger.has_writers();
+        let removal = own.removal_above(other).filter(|_| is_whole);
+        let has_two_expiries = is_whole && own.is_removed_by_expiry() && other.is_removed_by_expiry();
         let known = own.expired.max(other.expired).filter(|_| has_two_expiries);
         own.merge(other);
         own.set_command(command);
@@ -485,7 +485,9 @@ impl<'a> Merge<'a> {
             let mut item = self.merge_commanded((key, kind), (own, clear), commanded, |merge, mut item| {
                 merge.revive_if_prolonged(key, kind, &mut item, clear);
                 merge.lift_above(clear, &mut item);
+                let command = item.command_beside_expiry(clear).filter(|_| merge.write.ledger.has_writers());
                 item.merge_version(clear);
+                item.set_command(command);
                 item
             });
             if clear.expired.is_none() {

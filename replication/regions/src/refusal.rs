@@ -98,7 +98,12 @@ impl Merge<'_> {
     pub(crate) fn is_made_before_revival(&self, key: &[u8], kind: Kind, own: &Item, other: &Item) -> bool {
         let has_expired = || {
             let clear = self.write.ledger.record(Address::clear(key, kind));
-            own.version.is_after_expiry() || clear.is_some_and(|clear| clear.is_removed_by_expiry())
+            // Its region may have replaced that time, and have deleted the key.
+            let time = self.write.ledger.record(Address::expiry(key)).unwrap_or_default().version;
+            let is_deleted =
+                |known| time.is_removed() && Some(time.stamp) > known && self.has_had_former_key(key, own);
+            own.version.is_after_expiry()
+                || clear.is_some_and(|clear| clear.is_removed_by_expiry() && !is_deleted(clear.expired))
         };
         other.version.is_revived() && self.has_missed(own, other) && has_expired()
     }

@@ -158,9 +158,9 @@ impl Merge<'_> {
             && sent_made_at > self.cut()
             && own_ms.is_none_or(|at_ms| at_ms > sent_made_at.time().0);
         // The key here has expired at the sender, by a later time than it has here.
-        let ended = own.version.stamp.max(own.key_made_at())..sent_made_at;
+        let own_at = own.version.stamp.max(own.key_made_at());
         let has_ended = key_times(records.iter().map(|(_, item)| *item))
-            .any(|known| known != known.closed() && known > ended.start && known < ended.end);
+            .any(|known| known != known.closed() && own_at < known && known < sent_made_at);
         let is_former = (is_settled_before || has_ended)
             && !self.may_have_missed_time(key, records, sent_made_at.region());
         let made_at = match (lives, is_ahead) {
@@ -188,7 +188,8 @@ impl Merge<'_> {
         let removal = values.kind(key).and_then(|kind| ledger.record(removal_of(key, kind)));
         let states = records.iter().map(|(_, item)| *item).chain(removal.as_deref());
         region == *me
-            || ledger.progress.has_pending_writer(region) && key_times(states).min() <= Some(self.cut())
+            || ledger.progress.has_pending_writer(region)
+                && key_times(states).any(|known| known <= self.cut())
     }
 
     /// Whether the region that has set the time `known` has made the key here afterwards.
@@ -231,17 +232,17 @@ impl Merge<'_> {
         let takes_old = || own.as_seen_by(removal).newest() < made_at;
         // An item without a version may be of the present key once the cut has passed its making.
         let has_age = own.version != Version::default() || made_at > self.write.ledger.cut();
+        // Ranges have made the string. They stand on top of an earlier removal (R22), and a later one takes them.
         if own.version == Version::default() && self.write.ledger.has_ranges(key, kind) {
-            // Ranges have made the string. They stand on top of an earlier removal (R22), and a later one takes them.
-            if made_at > time_of(removal)
-                || made_at > self.write.ledger.cut() && made_at.region() == self.write.me
-            {
-                return made_at > time_of(removal);
+            if made_at > time_of(removal) {
+                return true;
+            } else if has_age && made_at.region() == self.write.me {
+                return false;
             }
         }
-        // A string from before its key was made has been removed in between, whichever time that key has had.
-        let is_string = matches!(kind, Kind::Whole(_)) && own.counter.is_none() && own.version.turns == 0;
-        if is_string && removal.version.turns > 1 && has_age && takes_old() {
+        // A whole value from before its key was made has been removed in between, whichever time that key has had.
+        let is_whole = matches!(kind, Kind::Whole(_)) && own.counter.is_none() && own.version.turns == 0;
+        if is_whole && removal.version.turns > 1 && has_age && takes_old() {
             return true;
         }
         if self.has_expired_here(key, kind, own) {

@@ -124,15 +124,23 @@ impl Merge<'_> {
         joined.is_some()
     }
 
-    /// Merges a sum with an expiry or a revival below it, which only a restored region can have made (R25). The increments that these have
-    /// taken go into the sum's value. False: that is not the case, and nothing has changed.
-    pub(crate) fn spare_below_sum(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
-        let (sum, lower) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
-        let is_by_time = lower.is_removed_by_expiry() || lower.version.is_revived();
-        if !sum.is_sum() || !is_by_time || !sum.would_lose_to(lower, self.forgotten()) {
+    /// Merges a sum or a write with a lower state that has taken increments without a command. They go into its value. Below a sum that is
+    /// an expiry or a revival, which only a restored region can have made (R25). Below a write it is a new time that has got them back.
+    /// False: that is not the case, and nothing has changed.
+    pub(crate) fn spare_below_write(&mut self, kind: Kind, own: &mut Item, other: &Item) -> bool {
+        let (write, lower) = if own.version > other.version { (&*own, other) } else { (other, &*own) };
+        if !write.is_written || write.version.turns != 0 {
             return false;
         }
-        let value = sum.value_beside(lower, None, self.context(kind));
+        let since = lower.value_written_at().filter(|_| !write.is_sum());
+        let has_taken = match write.is_sum() {
+            true => lower.is_removed_by_expiry() || lower.version.is_revived(),
+            false => lower.version.is_retimed() && since.is_some_and(|since| lower.last_seen() > since),
+        };
+        if !has_taken || !write.would_lose_to(lower, self.forgotten()) {
+            return false;
+        }
+        let value = write.value_beside(lower, since, self.context(kind));
         own.merge(other);
         (own.version, own.value) = (own.version.removed(Stamp::default()).revived(self.write.me), value);
         own.changes.set(self.write.me, self.write.stamp());

@@ -120,14 +120,16 @@ impl Merge<'_> {
 
     /// A sum has the time of the write below it. So an expiry by that time stands behind the sum too.
     #[inline]
-    pub(crate) fn run_out_with_sum(&self, kind: Kind, own: &mut Item, other: &Item) {
+    pub(crate) fn run_out_with_sum(&mut self, kind: Kind, own: &mut Item, other: &Item) {
         if own.has_run_out()
             && own.version.is_removed()
             && own.version < other.version
             && other.is_sum()
+            && self.write.ledger.has_writers()
             && !self.lives_beyond(kind, other, self.write.now)
         {
             own.version = other.version.removed(Stamp::default());
+            own.repeat(self.write.stamp());
         }
     }
 

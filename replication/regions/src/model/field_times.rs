@@ -111,7 +111,7 @@ fn refused_expiry(seed: u64) -> Option<(String, String)> {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn a_refused_expiry_changes_nothing_in_a_field() {
-    expect_none_wrong(seeds(4000).chain([14_647, 1_004_735]), refused_expiry);
+    expect_none_wrong(seeds(4000).chain([14_647, 1_004_735, 7_004_519]), refused_expiry);
 }
 
 /// Region 0 always has a time that is ahead. In the others the field expires again and again, and all add and write.
@@ -174,7 +174,7 @@ fn commands_hold_in_a_field_that_one_region_keeps_alive() {
 #[ignore = "slow: .ci/run slow-tests"]
 fn commands_hold_in_such_a_field_although_a_region_is_restored() {
     let stops = Cell::new(0);
-    expect_none_wrong(seeds(1000).chain([3389, 5302, 3_003_987]), |seed| {
+    expect_none_wrong(seeds(1000).chain([3389, 5302, 3_003_987, 7_001_412, 7_005_277]), |seed| {
         change_while_kept_alive(seed, Some(&stops))
     });
     expect_few_stops(stops.get());

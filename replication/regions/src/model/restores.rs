@@ -463,7 +463,7 @@ fn writers_agree_while_regions_join_beside_keys_that_are_older_than_all() {
 fn writers_agree_on_strings_with_ranges() {
     for seed in seeds(2000).chain([
         3047, 3427, 4788, 4898, 6244, 7755, 18_611, 50_489, 1_110_955, 1_507_781, 1_803_683, 2_001_296,
-        3_021_428, 7_111_747, 7_114_211,
+        3_021_428, 7_006_999, 7_111_747, 7_114_211,
     ]) {
         let more =
             [&["DEL K"][..], &["DEL K", "INCRBY K N"], &["DEL K", "SADD K M"], &["DEL K", "EXPIREAT K T"]];
@@ -488,7 +488,7 @@ fn writers_agree_on_what_is_changed_while_it_expires() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn writers_agree_on_a_field_whose_writes_keep_its_time() {
-    for seed in seeds(1000).chain([1_000_316]) {
+    for seed in seeds(1000).chain([1_000_316, 7_005_036]) {
         let faults = [Faults::Restarts, Faults::Restores, Faults::Copies][seed as usize % 3];
         let mut story = Story::new(seed, faults, None);
         story.history.commands = KEEPING_TIMES.to_vec();
@@ -551,7 +551,8 @@ fn no_range_is_lost_around_a_write_of_the_whole_string() {
 fn nothing_is_lost_while_one_region_evicts_and_another_is_restored() {
     let rows = [&JUDGED[..], &[JUDGED_RANGES]].concat();
     for seed in seeds(2000).chain([
-        2082, 2455, 5138, 8748, 10_861, 605_198, 703_507, 12_401_595, 12_402_731, 31_009_518, 32_009_927,
+        2082, 2455, 5138, 8748, 10_861, 605_198, 703_507, 7_006_529, 12_401_595, 12_402_731, 31_009_518,
+        32_009_927,
     ]) {
         let mut story =
             Story::new(seed, Faults::Restores, rows.get(seed as usize % (rows.len() + 1)).copied());

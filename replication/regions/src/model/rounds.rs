@@ -82,7 +82,7 @@ fn run_rounds(seed: u64, commands: Option<&[&'static str]>) {
 fn regions_agree_after_each_round_of_commands_and_single_batches() {
     let strings = [RANGES, &["DEL K", "INCRBY K N", "INCRBY K N", "EXPIREAT K T", "PERSIST K"]].concat();
     let rows = [&WHILE_EXPIRING[..], &[WHILE_EXPIRING[0], &strings]].concat();
-    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135, 4_005_490, 9_508_875]) {
+    for seed in seeds(2000).chain([6850, 14_224, 15_670, 1_700_135, 4_005_490, 7_001_631, 9_508_875]) {
         run_rounds(seed, rows.get(seed as usize % (rows.len() + 1)).copied());
     }
 }
@@ -90,7 +90,7 @@ fn regions_agree_after_each_round_of_commands_and_single_batches() {
 #[test]
 #[ignore = "slow: .ci/run slow-tests"]
 fn regions_agree_after_each_round_of_writes_that_keep_a_time() {
-    for seed in seeds(1000) {
+    for seed in seeds(1000).chain([7_004_381]) {
         run_rounds(seed, Some(KEEPING_TIMES));
     }
 }

@@ -95,7 +95,7 @@ fn regions_that_stand_by_change_nothing() {
     let stops = Cell::new(0);
     let seeds = seeds(1000).chain([
         2243, 2508, 2753, 5230, 7662, 13_109, 18_640, 3_001_508, 5_055_450, 5_056_350, 5_065_774, 6_044_803,
-        6_067_803, 6_090_123,
+        6_067_803, 6_090_123, 8_016_714,
     ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 0, &stops));
     assert_eq!(stops.get(), 0);
@@ -108,7 +108,7 @@ fn regions_that_stand_by_change_nothing_although_one_is_restored() {
     let seeds = seeds(1000).chain([
         1392, 2441, 2495, 2726, 4622, 5179, 5478, 11_330, 15_674, 18_640, 19_424, 30_892, 31_640, 3_000_393,
         3_000_515, 5_004_178, 5_020_103, 5_054_654, 5_080_032, 5_091_085, 5_098_303, 6_012_323, 6_017_558,
-        6_044_110, 6_062_952, 6_085_183,
+        6_044_110, 6_062_952, 6_085_183, 8_082_384,
     ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 1, &stops));
     expect_few_stops(stops.get());
@@ -120,7 +120,9 @@ fn regions_that_stand_by_change_nothing_although_all_are_restored() {
     let stops = Cell::new(0);
     let seeds = seeds(1000).chain([
         1392, 3965, 6022, 6144, 8034, 9460, 10_625, 10_944, 13_764, 13_859, 16_058, 16_862, 23_000, 26_421,
-        30_936,
+        30_936, 5_001_086, 5_007_290, 5_028_119, 5_032_500, 5_042_623, 5_052_539, 5_056_930, 5_087_101,
+        5_094_794, 6_020_755, 6_034_244, 6_034_322, 6_040_705, 6_051_583, 6_051_682, 6_054_456, 6_081_588,
+        8_039_410,
     ]);
     expect_none_wrong(seeds, |seed| stand_by(seed, 3, &stops));
     expect_few_stops(stops.get());
