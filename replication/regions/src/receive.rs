@@ -397,7 +397,7 @@ impl<'a> Merge<'a> {
         // A string that is made of ranges alone has no write to go back to (R22).
         let is_patched = own.version.is_removed() && own.is_written;
         if is_patched && removal.is_removed_by_expiry() {
-            if !is_refused(own) {
+            if time_of(removal) <= time_of(own) || !is_refused(own) {
                 return;
             }
             // Ranges that the cut has passed may have no record any more. Then the string is written as a whole.
