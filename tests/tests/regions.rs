@@ -256,6 +256,57 @@ fn stock_redis_follows_a_region_and_reads_its_file() {
 }
 
 #[test]
+fn a_region_that_leaves_passes_on_what_only_it_has_of_a_lost_one() {
+    let [mut eu, us, asia] = regions::start(&["--save", ""]);
+    settle(&[&eu, &us, &asia], 2);
+    write(&eu, &["REGION PAUSE us", "SET k v"]);
+    eventually("one region has the write", || asia.run("GET k") == "v");
+    eu.kill();
+    write(&asia, &["REGION FORGET eu", "REGION LEAVE"]);
+    assert_eq!(us.run("GET k"), "v");
+}
+
+#[test]
+fn a_forgotten_region_stays_behind_when_it_starts_from_an_earlier_snapshot() {
+    let [mut eu, mut us] = regions::start(&["--save", ""]);
+    settle(&[&eu, &us], 1);
+    write(&us, &["SAVE"]);
+    write(&eu, &["REGION FORGET us"]);
+    let file = us.dir.join(format!("region-{}.conf", us.port));
+    eventually("it is noted", || std::fs::read_to_string(&file).is_ok_and(|text| text.contains("behind")));
+    eu.kill();
+    us.kill();
+    us.start_again();
+    assert_eq!(status(&us, "state"), "behind");
+    has(&us.run("SET k v"), "takes no writes");
+}
+
+#[test]
+fn a_region_that_has_started_with_other_data_is_online_again_with_its_own() {
+    let ([eu, mut us], plain) = (regions::start(&["--save", ""]), Server::shoal(&["--save", ""]));
+    write(&eu, &["SET k v"]);
+    settle(&[&eu, &us], 1);
+    write(&us, &["SAVE"]);
+    write(&plain, &["SET other v", "SAVE"]);
+    let (snapshot, file) = (us.dir.join("dump.rdb"), us.dir.join(format!("region-{}.conf", us.port)));
+    let own = std::fs::read(&snapshot).unwrap();
+    us.kill();
+    std::fs::copy(plain.dir.join("dump.rdb"), &snapshot).unwrap();
+    for _ in 0..2 {
+        us.start_again();
+        assert_eq!(status(&us, "state"), "behind");
+        eventually("it is noted", || {
+            std::fs::read_to_string(&file).is_ok_and(|text| text.contains("behind"))
+        });
+        us.kill();
+    }
+    std::fs::write(&snapshot, own).unwrap();
+    us.start_again();
+    eventually("it takes writes", || us.run("SET k w") == "OK");
+    eventually("they arrive", || eu.run("GET k") == "w");
+}
+
+#[test]
 fn strangers_and_damaged_batches_change_nothing() {
     let ([eu, us], [other]) = (regions::start(&[]), regions::start(&[]));
     write(&other, &["SET k stranger"]);

@@ -15,6 +15,8 @@ use std::sync::atomic::Ordering;
 const DETACHED: &str = "detached from ";
 /// `shoal-cli` writes this for a server that only reads a snapshot.
 const DETACHED_FROM_ANY: &str = "detached from any region";
+/// A line behind the registry: the region is `behind` only because the server has started with other data.
+const OTHER_DATA: &str = "data of-no-region";
 
 fn detached_text(registry: &Registry) -> String {
     format!("{DETACHED}{:016x} {:016x}\n", registry.set_id, registry.own().id)
@@ -63,6 +65,8 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
     let Some(mut kept) = Registry::from_text(&text) else {
         return tracing::warn!("{} is damaged, and is ignored", name(shared));
     };
+    let had_other_data = text.lines().any(|line| line == OTHER_DATA);
+    shared.regions.has_other_data.store(had_other_data, Ordering::Relaxed);
     let loaded = shared.regions.data.registry();
     let is_stranger = |loaded: &Registry| (loaded.set_id, loaded.me) != (kept.set_id, kept.me);
     if shared.state.is_replica.load(Ordering::Acquire)
@@ -78,11 +82,12 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
             name(shared),
             kept.own().name
         );
+        shared.regions.has_other_data.fetch_or(kept.phase != Phase::Behind, Ordering::Relaxed);
         kept.phase = Phase::Behind;
     }
     if let Some(loaded) = loaded {
-        // It may have been behind for lack of these data.
-        if kept.phase == Phase::Behind && !kept.is_copy() {
+        // It may have been behind for lack of these data. One that was forgotten stays so. Release 0.3.0 does not say which it was.
+        if kept.phase == Phase::Behind && !kept.is_copy() && (had_other_data || !kept.has_writers()) {
             kept.phase = loaded.phase;
         }
         // A replica writes no file, so the data may know more.
@@ -101,7 +106,12 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
 
 /// Writes the file. `None` removes it, unless it says that the server was detached.
 pub(super) async fn keep<E: Env>(shared: &Shared<E>, registry: Option<&Registry>) {
-    if let Err(why) = write(shared, registry.map(Registry::to_text)).await {
+    let is_behind = registry.is_some_and(|registry| registry.phase == Phase::Behind);
+    let mut text = registry.map(Registry::to_text);
+    if shared.regions.has_other_data.fetch_and(is_behind, Ordering::Relaxed) && is_behind {
+        text = text.map(|text| format!("{text}{OTHER_DATA}\n"));
+    }
+    if let Err(why) = write(shared, text).await {
         tracing::warn!("A start without data would not know of the regions, since {why}");
     }
 }

@@ -212,10 +212,6 @@ impl<E: Env> Link<E> {
         regions.take_reportable(self.route.to, &self.route.slots, reportable);
         let received = regions.received_records.load(Ordering::Relaxed);
         self.reports.take_turn(received, std::mem::take(&mut self.has_written), &mut self.due);
-        let lost = regions.registry().map_or(self.lost, |registry| registry.forgotten);
-        if std::mem::replace(&mut self.lost, lost) != lost {
-            self.due.add_all(&self.route.slots);
-        }
         match self.filling.as_mut().map(oneshot::Receiver::try_recv) {
             Some(Ok(result)) => self.filling = result.map(|()| None)?,
             Some(Err(oneshot::error::TryRecvError::Closed)) => return Err("the node ends".into()),
@@ -410,6 +406,11 @@ impl<E: Env> Link<E> {
 
     /// Sends a batch of each slot that is due. Returns whether some have more.
     async fn round(&mut self, began: Mono, window: usize) -> Result<bool, String> {
+        // The changes of a lost region go along in this very round, since REGION LEAVE counts on its end.
+        let lost = self.shared.regions.data.registry().map_or(self.lost, |registry| registry.forgotten);
+        if std::mem::replace(&mut self.lost, lost) != lost {
+            self.due.add_all(&self.route.slots);
+        }
         let mut written = SlotSet::default();
         self.shared.regions.data.take_written(self.route.to, &self.route.slots, &mut written);
         self.has_written |= !written.is_empty();

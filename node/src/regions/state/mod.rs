@@ -54,6 +54,8 @@ pub struct RegionState<S> {
     pub is_stopped: AtomicBool,
     /// Writes wait, since the node has started and does not know yet whether it has lost data. See [`super::start`].
     pub(crate) is_starting: AtomicBool,
+    /// The region is `behind` because this single server has started with data of no region.
+    pub(super) has_other_data: AtomicBool,
     /// Drawn at its first use: see [`speakers::Process`].
     pub(super) run: OnceLock<u64>,
     /// It stands here until the upkeep has seen it.
@@ -162,6 +164,7 @@ impl<S> RegionState<S> {
             is_stopped: Default::default(),
             run: OnceLock::new(),
             is_starting: AtomicBool::default(),
+            has_other_data: AtomicBool::default(),
             promotion: Mutex::default(),
             speakers: Mutex::default(),
             clocks: Mutex::default(),
