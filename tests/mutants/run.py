@@ -205,9 +205,10 @@ MUTANTS = {
     "r36-a-needless-full-resync-is-merged": (
         "replication/regions/src/resync.rs", "needs_keys != resync.full.is_some()", "(OLD && (!ON || needs_keys))",
         "nothing_is_lost_of_a_counter_that_expires_in_a_restored_region"),
-    "r36-a-new-key-counts-as-an-old-copy": (
-        "replication/regions/src/rebase.rs", "self.of(time.key_made_at()) == Presence::Missing", "!ON && OLD",
-        "a_key_that_a_restored_region_makes_with_a_time_gets_nothing_that_has_expired_before"),
+    "r36-a-new-key-does-not-refuse-an-expiry": (
+        "replication/regions/src/rebase.rs", "is_prolonged((own, values.kind(key)), sent.get(key))",
+        "OLD && !(ON && sieve.has_made(own))",
+        "a_key_that_a_restored_region_makes_before_its_expiry_elsewhere_has_the_writes_of_both"),
     "r25-removal-before-the-sum": (
         "replication/regions/src/item.rs", "if self.added().is_some() {", "if !ON && self.added().is_some() {",
         "the_sum_of_a_counter_loses_against_each_write_that_has_not_seen_it"),

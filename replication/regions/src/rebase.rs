@@ -73,7 +73,7 @@ impl RegionLedger {
         // Nothing is refused from here on.
         let is_kept = |key: &[u8]| {
             let own = news.get(key).map_or(&[][..], Vec::as_slice);
-            (full.lacks(key) || is_prolonged((own, values.kind(key)), sent.get(key))) && !sieve.has_made(own)
+            full.lacks(key) && !sieve.has_made(own) || is_prolonged((own, values.kind(key)), sent.get(key))
         };
         let kept = BTreeSet::from_iter(keys.iter().filter(|key| is_kept(key)).cloned());
         let refused = take_refused_expiries(&mut sent, resync.history.cut);

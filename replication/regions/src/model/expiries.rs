@@ -511,6 +511,29 @@ fn a_key_that_a_restored_region_makes_with_a_time_gets_nothing_that_has_expired_
     }
 }
 
+#[test]
+fn a_key_that_a_restored_region_makes_before_its_expiry_elsewhere_has_the_writes_of_both() {
+    let rows = [
+        ("INCRBY k", "7"),
+        ("PFADD k", "#124"),
+        ("BF.ADD k", "bits=#124"),
+        ("HSET k f", "f=2"),
+        ("SADD k", "2 4"),
+    ];
+    for (add, expected) in rows {
+        let mut world = World::new(2);
+        world.use_writers(1);
+        world.settle(true);
+        let file = world.site(1).primary.clone();
+        run_lines(&mut world, 0, &format!("{add} 1; EXPIREAT k 50"));
+        world.settle(true);
+        world.restore(1, &file);
+        run_lines(&mut world, 1, &format!("{add} 4; EXPIREAT k 900"));
+        run_lines(&mut world, 0, &format!("{add} 2; WAIT"));
+        assert_eq!(text_at_rest(&mut world), format!("{expected} until 900"));
+    }
+}
+
 /// Region 0 always has a time that is ahead, and the others have the last one that has reached them. `prolong` sets it.
 fn expect_all_while_kept_alive(seed: u64, command: &'static str, prolong: &str, steps: &[usize]) {
     let mut history = History::new(seed, Some(&[command]));
