@@ -267,7 +267,7 @@ MUTANTS = {
         "replication/regions/src/additions.rs", "is_addition &&", "!ON && OLD",
         "a_deletion_of_any_type_takes_what_it_has_seen"),
     "r15-place-given-again": (
-        "replication/regions/src/list.rs", "Gap::Back(_) => [high, high].concat(),",
+        "replication/regions/src/list.rs", "Gap::Back(_) => [run_high, high].concat(),",
         "Gap::Back(Some(last)) if ON => [last, &last[..STEP_BYTES]].concat(), OLD",
         "every_row_holds_in_both_orders_with_and_without_records_and_writers"),
     "r17-lost-region-not-passed-on": (

@@ -24,6 +24,10 @@ impl WriterId {
     pub(crate) fn offset(self) -> u64 {
         u64::from(self.0 % (1 << 14))
     }
+    /// Seven other bits, for the places of list entries. 0 before the slot has writers.
+    pub(crate) fn tag(self) -> u8 {
+        (self.0 >> 14) as u8 & 0x7f
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Default)]

@@ -54,8 +54,10 @@ impl Write<'_> {
         let known =
             removal.expired.filter(|_| removal.is_removed_by_expiry() && self.ledger.has_writers())?;
         let is_ahead = decode_expiry(time.value.as_deref()).is_none_or(|at_ms| at_ms > self.now.0);
-        (is_ahead && time.version.stamp > known && time.version.stamp.region() != self.me)
-            .then(|| time.key_made_at())
+        // Only a restored region lets a key expire after it has set a later time.
+        let (set_at, expired_at) = (time.version.stamp, removal.made_at());
+        let is_awaited = set_at.region() != self.me || expired_at.region() == self.me && expired_at > set_at;
+        (is_ahead && set_at > known && is_awaited).then(|| time.key_made_at())
     }
 }
 
