@@ -217,7 +217,9 @@ impl RegionLedger {
         let is_range = |address: &OwnedAddress| matches!(address.get().part, Part::Range(_));
         records.sort_by_key(|(address, item)| is_range(address).then_some(item.version));
         // With a new stamp the range of a third region would outlast the commands that have seen it there.
-        let is_on_its_way = |stamp: Stamp| stamp.region() != me && stamp > resync.has_all;
+        // One of this region would win against the sender's later ranges.
+        let has_rivals = has_only_ranges(&records) && sent.is_some_and(SentKey::has_ranges);
+        let is_on_its_way = |stamp: Stamp| (stamp.region() != me || has_rivals) && stamp > resync.has_all;
         let keeps_ranges =
             records.iter().all(|(address, item)| !is_range(address) || is_on_its_way(item.version.stamp));
         for (address, item) in &mut records {
@@ -845,6 +847,10 @@ impl Sieve<'_> {
 }
 
 impl SentKey<'_> {
+    fn has_ranges(&self) -> bool {
+        self.records.keys().any(|(part, _)| matches!(part, Part::Range(_)))
+    }
+
     /// Whether it is another key than the one of which this has expired (R39).
     fn is_made_since(&self, unsent: &Unsent) -> bool {
         let time = self.records.get(&(Part::Expiry, &b""[..])).filter(|_| unsent.key_time.is_some());

@@ -266,10 +266,9 @@ impl Merge<'_> {
     /// still has it. A clear that this region has refused does not count.
     pub(crate) fn has_expired_here(&self, key: &[u8], kind: Kind, own: &Item) -> bool {
         let Some(counter) = own.counter.as_ref().filter(|_| own.is_removed_by_expiry()) else { return false };
-        let clear = self.write.ledger.record(Address::clear(key, kind));
-        counter.seen.iter().next().is_some()
-            || clear.is_none_or(|clear| clear.changes.get(self.write.me).is_some())
-            || own.expired < Some(self.key_made_at(key))
+        let Some(clear) = self.write.ledger.record(Address::clear(key, kind)) else { return true };
+        let is_made_since = own.expired.max(Some(clear.made_at())) < Some(self.key_made_at(key));
+        counter.seen.iter().next().is_some() || clear.changes.get(self.write.me).is_some() || is_made_since
     }
 
     pub(crate) fn key_made_at(&self, key: &[u8]) -> Stamp {

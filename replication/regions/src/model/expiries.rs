@@ -495,43 +495,64 @@ fn a_restored_region_passes_on_an_expiry_that_the_sender_of_its_resync_would_ref
     assert_eq!(text_at_rest(&mut world), "a");
 }
 
+/// All regions have had what `add` makes of 1, with a time. Region 1 has then started from a file without it.
+fn restored_without_key(add: &str, regions: u8) -> World {
+    let mut world = World::new(regions);
+    world.use_writers(1);
+    world.settle(true);
+    let file = world.site(1).primary.clone();
+    run_lines(&mut world, 0, &format!("{}; EXPIREAT k 50", add.replace('#', "1")));
+    world.settle(true);
+    world.restore(1, &file);
+    world
+}
+
 #[test]
 fn a_key_that_a_restored_region_makes_with_a_time_gets_nothing_that_has_expired_before() {
-    for (add, expected) in [("INCRBY k", "100"), ("HINCRBY k f", "f=100"), ("SADD k", "100")] {
-        let mut world = World::new(2);
-        world.use_writers(1);
-        world.settle(true);
-        let file = world.site(1).primary.clone();
-        run_lines(&mut world, 0, &format!("{add} 1; EXPIREAT k 50"));
-        world.settle(true);
-        world.restore(1, &file);
-        run_lines(&mut world, 0, &format!("{add} 10; WAIT"));
-        run_lines(&mut world, 1, &format!("{add} 100; EXPIREAT k 900"));
+    for (add, expected) in [("INCRBY k #", "100"), ("HINCRBY k f #", "f=100"), ("SADD k #", "100")] {
+        let mut world = restored_without_key(add, 2);
+        run_lines(&mut world, 0, &format!("{}; WAIT", add.replace('#', "10")));
+        run_lines(&mut world, 1, &format!("{}; EXPIREAT k 900", add.replace('#', "100")));
         assert_eq!(text_at_rest(&mut world), format!("{expected} until 900"));
     }
 }
 
 #[test]
 fn a_key_that_a_restored_region_makes_before_its_expiry_elsewhere_has_the_writes_of_both() {
+    // The restored region adds 4, and the other one 2. The results are for these two orders.
     let rows = [
-        ("INCRBY k", "7"),
-        ("PFADD k", "#124"),
-        ("BF.ADD k", "bits=#124"),
-        ("HSET k f", "f=2"),
-        ("SADD k", "2 4"),
+        ("INCRBY k #", ["7", "7"]),
+        ("HINCRBY k f #", ["f=7", "f=7"]),
+        ("ZINCRBY k # m", ["m=7", "m=7"]),
+        ("PFADD k #", ["#124", "#124"]),
+        ("BF.ADD k #", ["bits=#124", "bits=#124"]),
+        ("HSET k f #", ["f=2", "f=4"]),
+        ("SETRANGE k 1 #", ["\\x002", "\\x004"]),
+        ("SADD k #", ["2 4", "2 4"]),
+        ("RPUSH k #", ["4 2", "2 4"]),
     ];
-    for (add, expected) in rows {
-        let mut world = World::new(2);
-        world.use_writers(1);
-        world.settle(true);
-        let file = world.site(1).primary.clone();
-        run_lines(&mut world, 0, &format!("{add} 1; EXPIREAT k 50"));
-        world.settle(true);
-        world.restore(1, &file);
-        run_lines(&mut world, 1, &format!("{add} 4; EXPIREAT k 900"));
-        run_lines(&mut world, 0, &format!("{add} 2; WAIT"));
-        assert_eq!(text_at_rest(&mut world), format!("{expected} until 900"));
+    for (add, results) in rows {
+        let (own, other) = (format!("{}; EXPIREAT k 900", add.replace('#', "4")), add.replace('#', "2"));
+        let orders = [[(1, &own), (0, &other)], [(0, &other), (1, &own)]];
+        for (order, expected) in orders.into_iter().zip(results) {
+            for regions in [2, 3] {
+                let mut world = restored_without_key(add, regions);
+                for (at, lines) in order {
+                    run_lines(&mut world, at, lines);
+                }
+                run_lines(&mut world, 0, "WAIT");
+                assert_eq!(text_at_rest(&mut world), format!("{expected} until 900"), "{order:?}");
+            }
+        }
     }
+}
+
+#[test]
+fn the_range_of_a_restored_region_loses_to_a_later_one() {
+    let mut world = restored_without_key("SETRANGE k 0 ###", 2);
+    run_lines(&mut world, 1, "SETRANGE k 0 ab");
+    run_lines(&mut world, 0, "PERSIST k; SETRANGE k 1 c");
+    assert_eq!(text_at_rest(&mut world), "ac1");
 }
 
 /// Region 0 always has a time that is ahead, and the others have the last one that has reached them. `prolong` sets it.
