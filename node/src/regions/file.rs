@@ -106,9 +106,11 @@ pub(crate) async fn take_up<E: Env>(shared: &Shared<E>) {
 
 /// Writes the file. `None` removes it, unless it says that the server was detached.
 pub(super) async fn keep<E: Env>(shared: &Shared<E>, registry: Option<&Registry>) {
-    let is_behind = registry.is_some_and(|registry| registry.phase == Phase::Behind);
+    if registry.is_none_or(|registry| registry.phase != Phase::Behind) {
+        shared.regions.has_other_data.store(false, Ordering::Relaxed);
+    }
     let mut text = registry.map(Registry::to_text);
-    if shared.regions.has_other_data.fetch_and(is_behind, Ordering::Relaxed) && is_behind {
+    if shared.regions.has_other_data.load(Ordering::Relaxed) {
         text = text.map(|text| format!("{text}{OTHER_DATA}\n"));
     }
     if let Err(why) = write(shared, text).await {
