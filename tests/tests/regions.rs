@@ -267,6 +267,25 @@ fn a_region_that_leaves_passes_on_what_only_it_has_of_a_lost_one() {
 }
 
 #[test]
+fn a_cluster_that_waits_to_leave_passes_on_the_writes_of_a_region_that_is_forgotten_meanwhile() {
+    let ([mut eu, us], asia) = (regions::start(&[]), Cluster::new().shards(2).start());
+    let asia = [&asia[0].server, &asia[1].server];
+    regions::join(asia[0], "asia", &eu);
+    settle(&[&eu, &us, asia[0], asia[1]], 2);
+    // Each shard has one of the keys.
+    write(&eu, &["REGION PAUSE us", "MSET a 1 b 2"]);
+    eventually("one region has the writes", || asia[0].run("GET b") == "2" && asia[1].run("GET a") == "1");
+    eu.kill();
+    write(asia[0], &["SET b 3"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| write(asia[0], &["REGION LEAVE"]));
+        eventually("it waits", || status(asia[0], "state") == "leaving");
+        write(asia[0], &["REGION FORGET eu"]);
+    });
+    assert_eq!([us.run("GET a"), us.run("GET b")], ["1", "3"]);
+}
+
+#[test]
 fn a_forgotten_region_stays_behind_when_it_starts_from_an_earlier_snapshot() {
     let [mut eu, mut us] = regions::start(&["--save", ""]);
     settle(&[&eu, &us], 1);

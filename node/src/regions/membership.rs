@@ -6,6 +6,7 @@ use super::older::upgrade;
 pub use super::wait::wait;
 use super::{caches, registry, room, speakers, status};
 use crate::env::Env;
+use crate::peer::Connection;
 use crate::shared::Shared;
 use engine::regions::{NO_KEY_BY_KEY, NO_REGION, ONE_DATABASE};
 use futures_util::future::join_all;
@@ -14,6 +15,7 @@ use proto::{FeatureLevel, Slot};
 use regions::{Member, Phase, Region, RegionSet, Registry, WIRE_VERSION};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// How long a region that leaves waits until the others have its changes, in steps that a connection waits for.
 const DRAIN_STEP: Duration = Duration::from_secs(5);
@@ -393,15 +395,32 @@ async fn drain<E: Env>(shared: &Arc<Shared<E>>) -> Result<(), String> {
         let mut is_drained = own_slots(shared).is_empty()
             || wait(shared, now, wanted, Some(DRAIN_STEP), &|| false).await >= wanted;
         for (address, connection) in primaries.iter_mut().take_while(move |_| is_drained) {
+            let failed = |why| format!("ERR {address}: {why}");
+            await_forgetting(connection, address, registry.members().others).await.map_err(failed)?;
             let reply = call(connection, &[b"REGION", b"WAIT", count.as_bytes(), step_ms.as_bytes()]).await;
-            is_drained &=
-                reply.map_err(|why| format!("ERR {address}: {why}"))?.as_int() >= Some(wanted as i64);
+            is_drained &= reply.map_err(failed)?.as_int() >= Some(wanted as i64);
         }
         if is_drained {
             return Ok(());
         }
     }
     Err("ERR Another region lacks changes of this one. REGION STATUS says which, and REGION FORGET removes it".into())
+}
+
+/// Waits until a node of this cluster counts no region but these. Before that it does not pass on the changes of a forgotten one.
+async fn await_forgetting<S: AsyncRead + AsyncWrite + Unpin>(
+    connection: &mut Connection<S>,
+    address: &str,
+    others: RegionSet,
+) -> Result<(), String> {
+    for _ in 0..LOOKS_MAX {
+        let reply = call(connection, &[b"REGION", b"ADMIT", WIRE_VERSION.to_string().as_bytes()]).await?;
+        if Greeting::read(&reply, address)?.registry.members().others.without_all(others).is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    Err("it has not heard that a region is forgotten".into())
 }
 
 /// Tells the other regions to forget this one. One is enough, since they tell each other.
