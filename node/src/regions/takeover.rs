@@ -178,7 +178,15 @@ async fn ask_region<E: Env>(
     let slots: usize = directory.iter().map(|(_, slots)| each_slot(slots).count()).sum();
     let least = if slots < Slot::COUNT { Answer::Silent } else { Answer::HandedOver };
     let asked = directory.iter().map(|(address, _)| ask_primary(shared, registry, region, address, change));
-    join_all(asked).await.into_iter().fold(least, Answer::max)
+    let answer = join_all(asked).await.into_iter().fold(least, Answer::max);
+    if answer != Answer::HandedOver {
+        return answer;
+    }
+    // A slot that has moved meanwhile may have left a primary before that has sent its writes.
+    match tokio::time::timeout(PATIENCE, hello::discover(shared, region, &known)).await {
+        Ok(Ok(later)) if later == directory => Answer::HandedOver,
+        _ => Answer::Undelivered,
+    }
 }
 
 async fn ask_primary<E: Env>(
@@ -240,9 +248,9 @@ pub(crate) async fn drain<E: Env>(shared: &Shared<E>, region: Region) -> bool {
     shared.state.hints_changed.fetch_add(1, Ordering::Release);
     drop(closed);
     send_waiters_home(shared).await;
-    let since = shared.env.now().mono;
+    let (since, slots) = (shared.env.now().mono, own_slots(shared));
     wait::until_region_has(shared, region, since, DRAIN_MAX).await;
-    shared.regions.with_peer(region, |peer| peer.has_all_before(since))
+    shared.regions.with_peer(region, |peer| peer.has_all_before(since)) && own_slots(shared) == slots
 }
 
 /// Has the clients that are blocked on keys of another home run their commands again.
