@@ -1,5 +1,6 @@
 //! Home regions: writes of some keys are carried out in one region, wherever the client is.
 
+use crate::regions_shards::move_slot;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use tests::regions::{self, settle, wait_for_link};
@@ -196,6 +197,28 @@ fn a_client_reads_its_writes_while_the_links_resync() {
             let count = client.run("INCR eu:n");
             assert_eq!(client.run("GET eu:n"), count, "{}", eu.run("REGION STATUS"));
         }
+    }
+}
+
+#[test]
+fn a_client_reads_its_writes_while_slots_move_in_either_region() {
+    let args = ["--region-home", "eu:* eu", "--region-batch-ms", "50", "--cluster-node-timeout", "15000"];
+    let [eu, us] = [(); 2].map(|()| Cluster::new().shards(2).args(&args).start());
+    regions::unite(&[&eu[0].server, &us[0].server]);
+    let primaries = [&eu[0].server, &eu[1].server, &us[0].server, &us[1].server];
+    settle(&primaries, 1);
+    let mut client = Client::connect(us[0].open_router()).unwrap();
+    for nodes in [&eu, &us] {
+        thread::scope(|scope| {
+            let moving = scope.spawn(|| {
+                move_slot("b", &nodes[0], &nodes[1]);
+                settle(&primaries, 1);
+            });
+            while !moving.is_finished() {
+                let count = client.run("INCR eu:{b}");
+                assert_eq!(client.run("GET eu:{b}"), count);
+            }
+        });
     }
 }
 

@@ -1,6 +1,7 @@
 //! REGION HOME: what a node of another region says on a connection that brings its clients' commands. See `regions/home.rs`.
 
 use crate::env::Env;
+use crate::regions::{hello, wait};
 use crate::worker::host::HostCx;
 use engine::execute::session::Face;
 use engine::{Error, HostOutcome};
@@ -46,15 +47,22 @@ fn route<E: Env>(cx: &mut HostCx<E>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Answers when that region has all that this one has written by now.
+/// Answers when that region has all that this one has written by now. Another node of this region is told for which slots that holds.
 fn sync<E: Env>(cx: &mut HostCx<E>) -> Result<HostOutcome, Error> {
     let region = region(cx)?;
     let user = cx.session.user().map_or(engine::acl::DEFAULT, |user| &user.name).to_vec();
-    let (user, reply, shared) =
-        ((cx.session.face != Face::Hop).then_some(user), cx.pending_reply(), cx.shared().clone());
+    let (is_hop, reply, shared) = (cx.session.face == Face::Hop, cx.pending_reply(), cx.shared().clone());
     cx.shared().regions.spawn(move || async move {
-        crate::regions::wait::sync(&shared, region, user).await;
-        reply.answer(|out| out.ok());
+        if is_hop {
+            let slots = wait::sync_here(&shared, region).await;
+            reply.answer(|out| {
+                out.array(2 * slots.len());
+                hello::write_ranges(&slots, out);
+            });
+        } else {
+            wait::sync(&shared, region, &user).await;
+            reply.answer(|out| out.ok());
+        }
     });
     Ok(HostOutcome::Later)
 }

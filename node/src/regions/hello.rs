@@ -92,7 +92,7 @@ pub(crate) fn greet_with<E: Env>(shared: &Shared<E>, lines: &str, out: &mut Repl
 }
 
 /// Two numbers for each range.
-pub(super) fn write_ranges(ranges: &[SlotRange], out: &mut Reply) {
+pub(crate) fn write_ranges(ranges: &[SlotRange], out: &mut Reply) {
     ranges.iter().flat_map(|range| [range.first, range.last]).for_each(|slot| out.int(slot.number().into()));
 }
 

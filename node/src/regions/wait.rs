@@ -178,10 +178,12 @@ pub async fn wait<E: Env>(
     }
 }
 
-/// Whether changes go to a region, or will once the links have been opened and have sent their resyncs.
+/// Whether changes go to a region, or will once the links have been opened and have sent their resyncs. A slot move or a failover on
+/// either side also ends a link with an error, so that counts only after a while.
 fn is_sending_to<E: Env>(shared: &Shared<E>, region: Region) -> bool {
     let (is_up, has_failed) = shared.regions.with_peer(region, |peer| {
-        (peer.is_covered && peer.links.values().all(|link| link.is_up), !peer.error.is_empty())
+        let is_late = Duration::from_millis(peer.lag_ms(shared.env.now().mono)) > STEP;
+        (peer.is_covered && peer.links.values().all(|link| link.is_up), is_late && !peer.error.is_empty())
     });
     let has_link = |registry: Arc<Registry>| upkeep::sends_to(&registry, region);
     is_up
@@ -210,15 +212,39 @@ pub(super) async fn until_region_has<E: Env>(
     }
 }
 
-/// REGION HOME SYNC: as [`until_region_has`], at all primaries of this region. `user`: `None` if this node alone is asked.
-pub(crate) async fn sync<E: Env>(shared: &Arc<Shared<E>>, region: Region, user: Option<Vec<u8>>) {
-    let here = until_region_has(shared, region, shared.env.now().mono, STEP);
-    let Some((view, user)) = shared.view.load_full().zip(user) else { return here.await };
-    let commands =
-        on_behalf_of(&user, &[b"REGION", b"HOME", b"SYNC", region.number().to_string().as_bytes()]);
+/// REGION HOME SYNC at this node alone: as [`until_region_has`]. Returns the slots that it holds for.
+pub(crate) async fn sync_here<E: Env>(shared: &Shared<E>, region: Region) -> Vec<SlotRange> {
+    let slots = own_slots(shared);
+    until_region_has(shared, region, shared.env.now().mono, STEP).await;
+    if own_slots(shared) == slots { slots } else { Vec::new() }
+}
+
+/// REGION HOME SYNC at all primaries of this region. The command has run, so its client gets the reply also if one does not answer.
+pub(crate) async fn sync<E: Env>(shared: &Arc<Shared<E>>, region: Region, user: &[u8]) {
+    let until_no_slot_moves = async {
+        while !sync_primaries(shared, region, user).await {
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    _ = tokio::time::timeout(STEP, until_no_slot_moves).await;
+}
+
+/// False: slots have moved meanwhile, so a change may have left a primary before that has sent it.
+async fn sync_primaries<E: Env>(shared: &Arc<Shared<E>>, region: Region, user: &[u8]) -> bool {
+    let Some(view) = shared.view.load_full() else {
+        sync_here(shared, region).await;
+        return true;
+    };
+    let commands = on_behalf_of(user, &[b"REGION", b"HOME", b"SYNC", region.number().to_string().as_bytes()]);
     let is_asked =
         |node: &NodeView| node.id != view.myself && node.serves_slots() && node.health != Health::Failed;
-    // The command has run, so its client gets the reply also if a primary does not answer.
-    let others = tokio::time::timeout(STEP, ask_nodes(shared, &view, is_asked, &commands, |_| Ok(())));
-    _ = tokio::join!(here, others);
+    // A node of an earlier release names no slots.
+    let read = |replies: Result<[Value; 2], Failure>| {
+        Ok(replies.ok().and_then(|[_, reply]| hello::read_ranges(reply.as_list()?)))
+    };
+    let (here, others) =
+        tokio::join!(sync_here(shared, region), ask_nodes(shared, &view, is_asked, &commands, read));
+    let mut answers = view.nodes.iter().filter(|node| is_asked(node)).zip(others.unwrap_or_default());
+    (!view.me().serves_slots() || here == view.me().slots)
+        && answers.all(|(node, slots)| slots.is_none_or(|slots| slots == node.slots))
 }
