@@ -1,6 +1,7 @@
 //! Regions of single servers: the tool, logins and TLS, restarts, leaving and forgetting, and what stock Redis makes of a region.
 
 use crate::certificates::Authority;
+use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
 use tests::regions::{
@@ -283,6 +284,19 @@ fn a_cluster_that_waits_to_leave_passes_on_the_writes_of_a_region_that_is_forgot
         write(asia[0], &["REGION FORGET eu"]);
     });
     assert_eq!([us.run("GET a"), us.run("GET b")], ["1", "3"]);
+}
+
+#[test]
+fn a_region_that_is_joining_shows_no_slots_as_filled_and_names_the_way_out() {
+    let (us, silent) = (Server::shoal(&["--save", ""]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let join = format!("REGION JOIN us 127.0.0.1 {}", silent.local_addr().unwrap().port());
+    std::thread::scope(|scope| {
+        scope.spawn(|| has(&us.run(&join), "Could not join"));
+        let _unanswered = silent.accept().unwrap();
+        has(&tool(&us, &["status"]), "is joining. 0 of 16384 slots are filled");
+        has(&tool_fails(&us, &["check"]), "it is joining");
+        has(&us.run(&join), "REGION LEAVE ends it");
+    });
 }
 
 #[test]

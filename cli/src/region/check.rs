@@ -118,7 +118,7 @@ impl Check<'_> {
             Ok((status, _)) if status.name != name => {
                 self.give_up(name, &format!("region {} answers at its address", status.name))
             }
-            Ok((status, _)) if ["filling", "behind"].contains(&status.state.as_str()) => {
+            Ok((status, _)) if ["joining", "filling", "behind"].contains(&status.state.as_str()) => {
                 self.give_up(name, &format!("it is {}", status.state))
             }
             Ok((status, primaries)) => {

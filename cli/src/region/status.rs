@@ -164,6 +164,8 @@ impl Status {
         match state.as_str() {
             "behind" => out.warn("This region lacks changes that the others count on. Let it leave, empty it, and join again."),
             "copy" => out.warn("This is a copy of the region, which has run elsewhere. If the other process is gone or is a replica now, `region resume` with the region's name takes its place. `region detach` leaves the regions for good, and keeps the data."),
+            "joining" => out.warn("This region takes no writes yet. If the join was interrupted, run `region leave`, and join again."),
+            "leaving" => out.warn("This region takes no writes. If the leave was interrupted, run `region leave` again."),
             _ => {}
         }
     }

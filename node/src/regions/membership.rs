@@ -97,7 +97,11 @@ fn refuse_member(registry: Option<&Registry>) -> Result<(), String> {
 }
 
 pub fn belongs_to(registry: &Registry) -> String {
-    format!("ERR This node belongs to region {}", registry.own().name)
+    let remedy = match registry.phase {
+        Phase::Joining => ", which is joining. If that was interrupted, REGION LEAVE ends it",
+        _ => "",
+    };
+    format!("ERR This node belongs to region {}{remedy}", registry.own().name)
 }
 
 async fn begin<E: Env>(shared: &Arc<Shared<E>>, first: &Registry) -> Result<(), String> {
@@ -278,7 +282,8 @@ pub async fn leave<E: Env>(shared: Arc<Shared<E>>) -> Result<(), String> {
                 drain(&shared).await
             };
             if let Err(why) = drained.await {
-                return set_phase(&shared, Phase::Leaving, Phase::Online).await.and(Err(why));
+                set_phase(&shared, Phase::Leaving, Phase::Online).await?;
+                return Err(format!("{why}. This region has not left"));
             }
             say_goodbye(&shared, &registry)
                 .await

@@ -6,8 +6,8 @@ use super::{caches, clock, compare};
 use crate::env::Env;
 use crate::shared::Shared;
 use engine::regions::CLOCK_ERROR;
-use proto::{FeatureLevel, Mono, lock};
-use regions::{Region, RegionSet, Registry};
+use proto::{FeatureLevel, Mono, Slot, lock};
+use regions::{Phase, Region, RegionSet, Registry};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -49,11 +49,12 @@ pub fn of<E: Env>(shared: &Shared<E>) -> Option<Status> {
     let others = registry.members().others;
     let ahead_ms =
         others.iter().map(|region| regions.ahead_ms[usize::from(region.number())].load(Relaxed)).max();
+    let is_filled = |slot: &Slot| registry.phase != Phase::Joining && !regions.is_unfilled(*slot);
     let numbers = [
         ("number", registry.me.number().into()),
         ("count", 1 + others.iter().count() as u64),
         ("slots", each_slot(&own).count() as u64),
-        ("slots_filled", each_slot(&own).filter(|slot| !regions.is_unfilled(*slot)).count() as u64),
+        ("slots_filled", each_slot(&own).filter(is_filled).count() as u64),
         ("ledger_items", totals.items),
         ("ledger_unsettled", totals.unsettled),
         ("ledger_bytes", totals.bytes),
