@@ -176,6 +176,8 @@ struct Found<'k> {
     effects: &'k mut Effects,
     keyspace: &'k Keyspace,
     db: u16,
+    /// This look has set the access clock.
+    is_touched: bool,
     /// Where this look was counted as a hit, if it was.
     counted: Option<&'k Stats>,
 }
@@ -189,7 +191,7 @@ impl<'k> Found<'k> {
     #[cold]
     fn fetch(self) -> Result<Entry<'k>, Error> {
         self.effects.has_rest = true;
-        let found = self.effects.guests.fetched(self.keyspace, self.db, self.entry, self.counted.is_some());
+        let found = self.effects.guests.fetched(self.keyspace, self.db, self.entry, self.is_touched);
         if let (Err(Error::Cold), Some(stats)) = (&found, self.counted) {
             // It will be counted when the command runs again.
             stats.hits.take_back();
@@ -645,7 +647,7 @@ impl<'g> Keys<'g> {
         if self.may_be_due(at) {
             return self.find_due(key, at, of, other);
         }
-        self.find_at(key, at, of, other)
+        self.find_at(key, at, true, of, other)
     }
     /// As [`Keys::find`], a key that may have expired. Apart, so that the others look for their slot once.
     #[cold]
@@ -660,13 +662,14 @@ impl<'g> Keys<'g> {
             miss(self.stats, &mut self.effects, self.settings, self.db, key);
             return Ok(None);
         }
-        self.find_at(key, at, of, other)
+        self.find_at(key, at, true, of, other)
     }
     #[inline(always)]
     fn find_at<'k, T>(
         &'k mut self,
         key: &[u8],
         at: At,
+        is_counted: bool,
         of: impl FnOnce(Entry<'k>) -> Option<T>,
         other: impl FnOnce(Found<'k>) -> Result<Option<T>, Error>,
     ) -> Result<Option<T>, Error> {
@@ -679,14 +682,26 @@ impl<'g> Keys<'g> {
             }
         };
         let Some(entry) = locks.read(at, *db, key, touch) else {
-            miss(stats, effects, settings, *db, key);
+            if is_counted {
+                miss(stats, effects, settings, *db, key);
+            }
             return Ok(None);
         };
-        stats.hits.add(1);
+        if is_counted {
+            stats.hits.add(1);
+        }
         match of(entry) {
             Some(found) => Ok(Some(found)),
             None => {
-                other(Found { entry, effects, keyspace: &engine.keyspace, db: *db, counted: Some(stats) })
+                let counted = is_counted.then_some(*stats);
+                other(Found {
+                    entry,
+                    effects,
+                    keyspace: &engine.keyspace,
+                    db: *db,
+                    is_touched: true,
+                    counted,
+                })
             }
         }
     }
@@ -747,7 +762,15 @@ impl<'g> Keys<'g> {
         let entry = locks.read(at, *db, key, |_| {});
         entry
             .map(|entry| {
-                Found { entry, effects, keyspace: &engine.keyspace, db: *db, counted: None }.with_value()
+                Found {
+                    entry,
+                    effects,
+                    keyspace: &engine.keyspace,
+                    db: *db,
+                    is_touched: false,
+                    counted: None,
+                }
+                .with_value()
             })
             .transpose()
     }
@@ -757,6 +780,16 @@ impl<'g> Keys<'g> {
     pub fn read_str(&mut self, key: &[u8]) -> Result<Option<&[u8]>, Error> {
         let of = |value| if let ValueRef::Str(bytes) = value { Some(bytes) } else { None };
         self.find(key, |entry| of(entry.value()), |found| found.other(Kind::Str, of))
+    }
+
+    /// As [`Keys::read_str`], for a command that changes the string. Does not count as a hit or a miss, as in Redis.
+    pub(crate) fn read_str_to_change(&mut self, key: &[u8]) -> Result<Option<&[u8]>, Error> {
+        let at = self.place(key);
+        if self.may_be_due(at) && !self.exists(key) {
+            return Ok(None);
+        }
+        let of = |value| if let ValueRef::Str(bytes) = value { Some(bytes) } else { None };
+        self.find_at(key, at, false, |entry| of(entry.value()), |found| found.other(Kind::Str, of))
     }
 
     /// The collection at a key. `Err` when it holds another type.

@@ -12,7 +12,11 @@ const BASE: Command = Command { group: Group::HyperLogLog, since: "2.8.9", ..Com
 
 /// The HyperLogLog at a key. `Err`: the key holds something else.
 fn read<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<Option<&'k [u8]>, Error> {
-    match keys.read_str(key)? {
+    checked(keys.read_str(key)?)
+}
+
+fn checked(string: Option<&[u8]>) -> Result<Option<&[u8]>, Error> {
+    match string {
         Some(bytes) if !hll::is_hll(bytes) => {
             Err(Error::text("WRONGTYPE Key is not a valid HyperLogLog string value."))
         }
@@ -39,7 +43,7 @@ pub const PFADD: Command = Command {
 fn pfadd(cx: &mut Cx) -> Result<(), Error> {
     let (key, elements) = (cx.args[1], &cx.args[2..]);
     let places = elements.iter().map(|element| hll::place(element));
-    let changes = match read(cx.keys, key)? {
+    let changes = match checked(cx.keys.read_str_to_change(key)?)? {
         Some(dense) if !hll::is_sparse(dense) => change(cx.keys, key, |dense| {
             let changes = places.filter(|(index, count)| hll::dense_raise(dense, *index, *count)).count();
             if changes > 0 {

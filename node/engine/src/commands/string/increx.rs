@@ -214,7 +214,7 @@ fn increx(cx: &mut Cx) -> Result<(), Error> {
     let integers = if is_float { None } else { Some(Integers::parse(&options)?) };
     let expire_ms = options.expire_ms(cx)?;
     cx.keys.exists(key); // an expired value must not lend its expiry
-    let old = cx.keys.read_str(key)?.map(<[u8]>::to_vec);
+    let old = cx.keys.read_str_to_change(key)?.map(<[u8]>::to_vec);
     let text = old.as_deref().unwrap_or(b"0");
     let sum = match (&floats, &integers) {
         (Some(floats), _) => floats.add(text, options.is_saturating)?,

@@ -474,7 +474,7 @@ pub const APPEND: Command = Command {
 };
 fn append(cx: &mut Cx) -> Result<(), Error> {
     let (key, tail) = (cx.args[1], cx.args[2]);
-    let old = cx.keys.read_str(key)?.map(|v| v.len());
+    let old = cx.keys.read_str_to_change(key)?.map(|v| v.len());
     let len = old.unwrap_or(0) + tail.len();
     check_length(cx, len)?;
     match old {
@@ -530,7 +530,7 @@ fn setrange(cx: &mut Cx) -> Result<(), Error> {
         cx.out.int(len as i64);
         return Ok(());
     }
-    let len = cx.keys.read_str(key)?.map_or(0, <[u8]>::len);
+    let len = cx.keys.read_str_to_change(key)?.map_or(0, <[u8]>::len);
     let end = (offset as usize).checked_add(patch.len()).ok_or(Error::StringTooLong)?;
     check_length(cx, end)?;
     cx.keys.overwrite_str(key, offset as usize, patch)?;
@@ -655,7 +655,7 @@ pub const INCRBYFLOAT: Command = Command {
 };
 fn incrbyfloat(cx: &mut Cx) -> Result<(), Error> {
     let key = cx.args[1];
-    let old = cx.keys.read_str(key)?.unwrap_or(b"0").to_vec();
+    let old = cx.keys.read_str_to_change(key)?.unwrap_or(b"0").to_vec();
     if !crate::text::long_double::is_number(&old) || parse_f64(cx.args[2]).is_none() {
         return Err(Error::NotFloat);
     }
@@ -697,6 +697,17 @@ mod tests {
     use crate::testing::{Runner, run};
     use proto::SharedBytes;
     use proto::resp::{Piece, encode_command};
+
+    #[test]
+    fn a_write_counts_as_neither_hit_nor_miss() {
+        for line in ["APPEND k x", "SETRANGE k 1 x", "INCRBYFLOAT k 1", "INCREX k", "PFADD k a", "INCR k"] {
+            let mut runner = Runner::hot();
+            for _ in 0..2 {
+                assert!(!runner.run(line).starts_with('-'), "{line}");
+            }
+            assert_eq!(runner.looked_up(), (0, 0), "{line}");
+        }
+    }
 
     #[test]
     fn set_and_its_options() {
